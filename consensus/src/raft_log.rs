@@ -299,9 +299,9 @@ impl RaftLog {
 
     /// Records that the segment's first batch follows the entry at `index`.
     pub(crate) fn set_anchor(&mut self, segment_base: i64, index: u64) {
-        let set_anchor = self.anchors.entry(segment_base).or_insert(index);
+        let anchor = self.anchors.entry(segment_base).or_insert(index);
         if segment_base > self.pinned {
-            *set_anchor = index;
+            *anchor = index;
         }
     }
 

@@ -122,8 +122,8 @@ impl Layout {
             by_topic: self.topics.iter().map(counts).collect(),
             items: vec![Vec::new(); count],
         };
-        for (recount, part) in self.parts.iter().enumerate() {
-            let item = self.parts_of(role, recount).start;
+        for (index, part) in self.parts.iter().enumerate() {
+            let item = self.parts_of(role, index).start;
             for &broker in part.holders(role) {
                 tally.total[broker] += 1;
                 if let Some(count) = tally.by_topic[part.topic].get_mut(broker) {

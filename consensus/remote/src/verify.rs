@@ -128,21 +128,21 @@ impl<'a> Inspector<'a> {
     /// Checks a segment whose object was listed with `size`. The inner error means that it is missing or corrupt.
     pub(crate) async fn check_segment(
         &mut self,
-        check_segment: Segment,
+        segment: Segment,
         size: Option<u64>,
     ) -> Result<Result<Segment, RemoteError>, RemoteError> {
-        let (name, expected) = (check_segment.id.name(self.group), check_segment.object_len());
+        let (name, expected) = (segment.id.name(self.group), segment.object_len());
         Ok(match size {
             None => Err(RemoteError::Missing(name)),
             Some(size) if size != expected => Err(RemoteError::corrupt(
                 name,
                 format!("it has {size} bytes, not {expected}"),
             )),
-            Some(_) if !self.is_deep || self.intact.contains(&check_segment.id) => Ok(check_segment),
+            Some(_) if !self.is_deep || self.intact.contains(&segment.id) => Ok(segment),
             Some(_) => {
-                let read = read_or_fault(|| verify_batches(self.bucket, self.group, &check_segment)).await?;
-                self.intact.extend(read.is_ok().then_some(check_segment.id));
-                read.map(|()| check_segment)
+                let read = read_or_fault(|| verify_batches(self.bucket, self.group, &segment)).await?;
+                self.intact.extend(read.is_ok().then_some(segment.id));
+                read.map(|()| segment)
             }
         })
     }

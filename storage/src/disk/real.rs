@@ -368,10 +368,10 @@ impl RealFile {
     }
 
     /// Runs something that makes the file dirty.
-    fn modify<T>(&self, modify: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
+    fn modify<T>(&self, change: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
         self.slot.begin_write();
         let guard = self.open_descriptor().inspect_err(|_| self.slot.cancel_write())?;
-        let result = modify(borrow(&guard));
+        let result = change(borrow(&guard));
         self.slot.end_write();
         result
     }

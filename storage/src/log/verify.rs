@@ -162,37 +162,37 @@ struct Verifier<'a> {
 impl Verifier<'_> {
     fn verify_segment(
         &mut self,
-        verify_segment: &Segment,
+        segment: &Segment,
         path: &Path,
         is_last: bool,
         indexes: &mut IndexChecker,
     ) -> Result<(), LogError> {
-        let base = verify_segment.base_offset();
-        let mut cursor = BatchCursor::at_start(verify_segment);
+        let base = segment.base_offset();
+        let mut cursor = BatchCursor::at_start(segment);
         let io = |error| LogError::io("read", path, error);
-        let mut walk = HeaderWalk::new(verify_segment.file().clone(), 0, verify_segment.size());
+        let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
         let mut bytes = Vec::new();
         loop {
             let (position, header) = match walk.step().map_err(io)? {
                 Step::End => {
-                    if let Some(cleaned) = verify_segment.cleaned() {
-                        self.end_cleaned(path, &cleaned, verify_segment.size(), &cursor);
+                    if let Some(cleaned) = segment.cleaned() {
+                        self.end_cleaned(path, &cleaned, segment.size(), &cursor);
                     }
                     return Ok(());
                 }
                 Step::Bad { position, reason } => {
-                    let ends_mid_batch = is_last && ends_mid_batch(verify_segment, position).map_err(io)?;
+                    let ends_mid_batch = is_last && ends_mid_batch(segment, position).map_err(io)?;
                     self.report_invalid(path, position, reason, ends_mid_batch);
                     return Ok(());
                 }
                 Step::Batch { position, header } => (position, header),
             };
             bytes.resize(header.size(), 0);
-            read_exact_at(&**verify_segment.file(), &mut bytes, position).map_err(io)?;
+            read_exact_at(&**segment.file(), &mut bytes, position).map_err(io)?;
             let end = position + header.size() as u64;
             let expected = Expected {
                 offset: self.report.next_offset,
-                gap_until: verify_segment.cleaned().map(|cleaned| cleaned.end_offset),
+                gap_until: segment.cleaned().map(|cleaned| cleaned.end_offset),
             };
             let checked = check(&bytes, &header, expected, self.epoch);
             let checked = checked.and_then(|()| {
@@ -241,11 +241,11 @@ impl Verifier<'_> {
     }
 
     fn report_invalid(&mut self, path: &Path, position: u64, reason: String, ends_mid_batch: bool) {
-        let report_invalid = Some(self.report.corruption_at(path, position, reason));
+        let bad = Some(self.report.corruption_at(path, position, reason));
         let offset = self.report.next_offset;
         match self.journaled.is_some_and(|j| j.is_torn_tail(offset, ends_mid_batch)) {
-            true => self.report.torn_tail = report_invalid,
-            false => self.report.damage = report_invalid,
+            true => self.report.torn_tail = bad,
+            false => self.report.damage = bad,
         }
     }
 }

@@ -147,7 +147,7 @@ impl Shard {
         let existing = self.groups.get(request.group_id.as_str());
         let group: Arc<str> = existing.map_or_else(|| request.group_id.as_str().into(), |group| Arc::clone(&group.id));
         let has_expiry = expire_timestamp_ms.is_some();
-        let mut plan_commit = Vec::new();
+        let mut changes = Vec::new();
         let mut response = success_response(request);
 
         let mut added = if existing.is_some() { 0 } else { names_bytes(&group, "") };
@@ -187,7 +187,7 @@ impl Shard {
                     continue;
                 }
                 added += additional;
-                plan_commit.push(Change::Offset {
+                changes.push(Change::Offset {
                     group: Arc::clone(&group),
                     topic: Arc::clone(&name),
                     partition: partition.partition_index,
@@ -195,7 +195,7 @@ impl Shard {
                 });
             }
         }
-        (plan_commit, response)
+        (changes, response)
     }
 }
 

@@ -65,14 +65,14 @@ impl Group {
 
     /// Returns the keys of all records that the log may have for the group, in tombstone order.
     pub(crate) fn record_keys(&self) -> BTreeSet<Part> {
-        let mut record_keys: BTreeSet<Part> = self.stored.keys().cloned().collect();
+        let mut parts: BTreeSet<Part> = self.stored.keys().cloned().collect();
         match &self.kind {
             Kind::Classic(_) => {}
-            Kind::Share(share) => record_keys.extend(share.record_keys()),
-            Kind::Consumer(consumer) => record_keys.extend(consumer.record_keys()),
-            Kind::Streams(streams) => record_keys.extend(streams.record_keys()),
+            Kind::Share(share) => parts.extend(share.record_keys()),
+            Kind::Consumer(consumer) => parts.extend(consumer.record_keys()),
+            Kind::Streams(streams) => parts.extend(streams.record_keys()),
         }
-        record_keys
+        parts
     }
 
     /// Applies a committed record.

@@ -189,13 +189,13 @@ impl Shard {
     }
 
     /// Applies `change` to an entry, advances it as far as possible, and updates its timer and memory usage.
-    pub(super) fn update_entry(&mut self, id: &str, now: Now, update_entry: impl FnOnce(&mut Entry, &mut Runtime)) {
+    pub(super) fn update_entry(&mut self, id: &str, now: Now, change: impl FnOnce(&mut Entry, &mut Runtime)) {
         let Some(id) = self.entries.get_key_value(id).map(|(id, _)| id.clone()) else {
             return;
         };
         let entry = self.entries.get_mut(&id).expect("just seen");
         self.runtime.now = now;
-        update_entry(entry, &mut self.runtime);
+        change(entry, &mut self.runtime);
         while entry.in_flight.is_none() && self.runtime.advance(&id, entry) {}
         while let Some(expired) = entry.waiting.pop_front_if(|it| it.deadline_ms <= now.monotonic_ms) {
             self.runtime

@@ -44,13 +44,13 @@ impl FairSemaphore {
             let taken = semaphore.acquire_many_owned(amount.min(self.share)).await;
             taken.expect("it is never closed")
         };
-        let network_permit = acquire(self.semaphore(network_of(address))).await;
+        let network_permit = acquire(self.network_semaphore(network_of(address))).await;
         FairPermit {
             _permits: [network_permit, acquire(self.total.clone()).await],
         }
     }
 
-    fn semaphore(&self, network: IpAddr) -> Arc<Semaphore> {
+    fn network_semaphore(&self, network: IpAddr) -> Arc<Semaphore> {
         let (networks, threshold) = &mut *self.networks.lock();
         if let Some(semaphore) = networks.get(&network).and_then(Weak::upgrade) {
             return semaphore;

@@ -158,8 +158,8 @@ impl SaslState {
             .filter(|max_ms| *max_ms > 0);
         let remaining = login.expires_ms.map(|expires| expires.saturating_sub(now_ms()));
         // Clients interpret 0 as no expiry.
-        let session_lifetime = max_ms.into_iter().chain(remaining).min()?.max(1);
-        Some(Duration::from_millis(session_lifetime.unsigned_abs()))
+        let lifetime = max_ms.into_iter().chain(remaining).min()?.max(1);
+        Some(Duration::from_millis(lifetime.unsigned_abs()))
     }
 }
 

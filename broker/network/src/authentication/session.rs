@@ -269,8 +269,8 @@ impl Session {
     }
 
     fn sasl_state(&self) -> Arc<SaslState> {
-        let sasl_state = self.incoming.authenticator.sasl_state();
-        sasl_state.expect("there is no session without").load_full()
+        let logins = self.incoming.authenticator.sasl_state();
+        logins.expect("there is no session without").load_full()
     }
 }
 

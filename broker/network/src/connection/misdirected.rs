@@ -79,9 +79,9 @@ mod tests {
             misdirected.note(GroupId { topic_id, partition: 3 }, (*ms >= 10_000).into(), at(*ms));
         }
         assert_eq!(misdirected.take(Uuid::from_u128(8), at(at_ms)), [0; 0]);
-        let stuck_partitions = misdirected.take(topic_id, at(at_ms));
+        let taken = misdirected.take(topic_id, at(at_ms));
         assert_eq!(misdirected.take(topic_id, at(at_ms)), [0; 0], "it is told once");
-        stuck_partitions
+        taken
     }
 
     #[test]

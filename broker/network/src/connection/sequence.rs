@@ -52,7 +52,7 @@ impl Sequence {
 
     /// Records a batch that was rejected before it reached the partition.
     pub fn note_refused(&self, topic: &ProduceTopic, produced: &ProducePartition, error: ResponseError) {
-        self.rejected.entry(topic, produced, error.code());
+        self.rejected.record(topic, produced, error.code());
     }
 
     /// Records the partition's error code for a batch handled in this leader epoch or a later one.
@@ -63,7 +63,7 @@ impl Sequence {
         lead: Option<Leadership>,
         code: i16,
     ) {
-        self.rejected.entry(topic, produced, code);
+        self.rejected.record(topic, produced, code);
         if let Some((partition, epoch)) = lead.filter(|_| code == 0) {
             self.accepted.record(partition, epoch, produced);
         }

@@ -251,12 +251,12 @@ impl Cluster {
 
     /// The other nodes in the metadata or the bootstrap list.
     fn peer_ids(&self) -> BTreeSet<i32> {
-        let mut peer_ids: BTreeSet<i32> = self.addresses.lock().keys().copied().collect();
+        let mut others: BTreeSet<i32> = self.addresses.lock().keys().copied().collect();
         if let Some(node) = self.node() {
-            peer_ids.extend(node.image().brokers().map(|broker| broker.id));
+            others.extend(node.image().brokers().map(|broker| broker.id));
         }
-        peer_ids.remove(&self.node_id);
-        peer_ids
+        others.remove(&self.node_id);
+        others
     }
 
     /// Sets the handler for requests forwarded by other nodes.

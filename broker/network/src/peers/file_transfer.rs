@@ -173,17 +173,17 @@ struct LeaderSource<'a> {
 }
 
 impl LeaderSource<'_> {
-    fn send_request(&mut self, segment: usize, send_request: SegmentRequest) -> io::Result<()> {
+    fn send_request(&mut self, segment: usize, ask: SegmentRequest) -> io::Result<()> {
         io::copy(
             &mut (&mut self.stream).take(std::mem::take(&mut self.remaining)),
             &mut io::sink(),
         )?;
-        call::write(&mut self.stream, &(segment, send_request), &[])
+        call::write(&mut self.stream, &(segment, ask), &[])
     }
 
     fn read_response<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let mut read_response = [0; N];
-        self.stream.read_exact(&mut read_response).map(|()| read_response)
+        let mut answer = [0; N];
+        self.stream.read_exact(&mut answer).map(|()| answer)
     }
 }
 

@@ -102,10 +102,10 @@ pub(super) fn accept(
     if purpose == Purpose::Stream && !accepts_streams {
         return Err(io::Error::other("the node is not ready for replication yet"));
     }
-    let accept = own.greeting(purpose);
-    let proof = mac(&secrets.current, [b"listens", &greeting, &accept], wire)?.finalize();
-    wire.write_all(&[&accept[..], &proof.into_bytes()].concat())?;
-    verify_proof(secrets, [b"dials", &greeting, &accept], wire)?;
+    let answer = own.greeting(purpose);
+    let proof = mac(&secrets.current, [b"listens", &greeting, &answer], wire)?.finalize();
+    wire.write_all(&[&answer[..], &proof.into_bytes()].concat())?;
+    verify_proof(secrets, [b"dials", &greeting, &answer], wire)?;
     Ok((peer, purpose))
 }
 

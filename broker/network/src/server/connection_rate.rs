@@ -116,5 +116,5 @@ fn max_connections(listener: &str, config: &QuotaConfig) -> usize {
     config
         .of(listener)
         .max_connections
-        .map_or(usize::MAX, |max_connections| max_connections.max(1))
+        .map_or(usize::MAX, |most| most.max(1))
 }

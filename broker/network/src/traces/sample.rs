@@ -29,8 +29,8 @@ impl Sampler {
         if now.duration_since(self.window_start) >= SECOND {
             (self.window_start, self.sampled) = (now, 0);
         }
-        let sample = chance < self.ratio && self.sampled < self.per_second;
-        self.sampled += usize::from(sample);
-        sample
+        let takes = chance < self.ratio && self.sampled < self.per_second;
+        self.sampled += usize::from(takes);
+        takes
     }
 }

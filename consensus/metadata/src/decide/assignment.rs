@@ -30,7 +30,7 @@ pub fn place(
     else {
         return reject("a partition needs at least one replica.".into());
     };
-    let hosts = hosts(image);
+    let hosts = hosts_by_rack(image);
     let running: Vec<usize> = (0..hosts.len())
         .filter(|position| hosts[*position].is_running)
         .collect();
@@ -64,7 +64,7 @@ pub(super) struct Host<'i> {
 }
 
 /// The registered brokers, interleaved by rack.
-pub(super) fn hosts(image: &Image) -> Vec<Host<'_>> {
+pub(super) fn hosts_by_rack(image: &Image) -> Vec<Host<'_>> {
     let mut racks: BTreeMap<Option<&str>, Vec<Host<'_>>> = BTreeMap::new();
     for broker in image.replica_hosts().filter(|broker| broker.has_registered()) {
         let rack = broker.rack.as_deref();

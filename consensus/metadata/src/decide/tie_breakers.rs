@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::assignment::{Host, hosts};
+use super::assignment::{Host, hosts_by_rack};
 use super::{move_replicas, start_of};
 use crate::Decision;
 use crate::features::has_level_2;
@@ -46,7 +46,7 @@ impl<'i> TieBreakerPlacer<'i> {
         TieBreakerPlacer {
             image,
             is_enabled: is_enabled && has_level_2(image),
-            hosts: hosts(image),
+            hosts: hosts_by_rack(image),
             excluded: None,
             placed: BTreeMap::new(),
         }

@@ -88,40 +88,34 @@ fn fence(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
 pub(crate) fn on_id_stored(
     group: &mut ClassicGroup,
     runtime: &mut Runtime,
-    on_id_stored: StaticMemberStored,
+    stored: StaticMemberStored,
     result: Result<(), ResponseError>,
 ) {
-    let member_id = &*on_id_stored.new_member_id;
+    let member_id = &*stored.new_member_id;
     let is_waiting = group
         .member(member_id)
-        .is_some_and(|member| member.awaiting_join == Some(on_id_stored.token));
-    let is_current = group.state() == State::Stable && group.generation == on_id_stored.generation;
+        .is_some_and(|member| member.awaiting_join == Some(stored.token));
+    let is_current = group.state() == State::Stable && group.generation == stored.generation;
     if !is_waiting || !is_current {
         // Either the member was fenced or removed and already has its response, or a new rebalance will respond to the
         // join.
         return;
     }
     group.set_awaiting_join(member_id, None);
-    let previous_id = Arc::clone(&on_id_stored.previous.id);
+    let previous_id = Arc::clone(&stored.previous.id);
     let response = match result {
         Ok(()) => {
             let is_leader = group.is_leader(member_id);
-            let response = join_response(group, member_id, is_leader && on_id_stored.can_skip_assignment);
-            if on_id_stored.can_skip_assignment {
+            let response = join_response(group, member_id, is_leader && stored.can_skip_assignment);
+            if stored.can_skip_assignment {
                 response.with_skip_assignment(is_leader)
             } else {
                 // Report the previous leader, so that this member does not act as leader and compute an assignment.
-                response.with_leader(
-                    on_id_stored
-                        .previous_leader
-                        .as_deref()
-                        .map(str_bytes)
-                        .unwrap_or_default(),
-                )
+                response.with_leader(stored.previous_leader.as_deref().map(str_bytes).unwrap_or_default())
             }
         }
         Err(error) => {
-            let previous = on_id_stored.previous;
+            let previous = stored.previous;
             group.set_protocols(member_id, previous.protocols);
             if let Some(member) = group.member_mut(member_id) {
                 member.rebalance_timeout_ms = previous.rebalance_timeout_ms;
@@ -129,19 +123,13 @@ pub(crate) fn on_id_stored(
             }
             group.rename_member(member_id, &previous.id);
             join_response(group, "", false)
-                .with_leader(
-                    on_id_stored
-                        .previous_leader
-                        .as_deref()
-                        .map(str_bytes)
-                        .unwrap_or_default(),
-                )
+                .with_leader(stored.previous_leader.as_deref().map(str_bytes).unwrap_or_default())
                 .with_error_code(error.code())
         }
     };
-    runtime.respond(on_id_stored.token, Response::JoinGroup(response));
+    runtime.respond(stored.token, Response::JoinGroup(response));
     let current_id = if result.is_ok() {
-        on_id_stored.new_member_id
+        stored.new_member_id
     } else {
         previous_id
     };

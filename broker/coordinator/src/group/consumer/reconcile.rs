@@ -37,12 +37,12 @@ pub(super) fn next_assignment(
     }
     let topics = subscribed_topic_ids(group, member, image);
     let is_subscribed = |(topic, _): TopicPartition| topics.binary_search(&topic).is_ok();
-    let next_assignment = if can_move {
+    let next = if can_move {
         towards_target(group, member, owned, is_subscribed)
     } else {
         without_unsubscribed(current, owned, is_subscribed)?
     };
-    (next_assignment != *current).then_some(next_assignment)
+    (next != *current).then_some(next)
 }
 
 /// Whether another member still owns a partition of this member's target.

@@ -148,9 +148,9 @@ pub(super) fn names_bytes(names: &[Arc<str>]) -> usize {
 
 /// Increments a reference count. Returns true if the key is new.
 pub(super) fn increment<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
-    let increment = counts.entry(key.clone()).or_default();
-    *increment += 1;
-    *increment == 1
+    let count = counts.entry(key.clone()).or_default();
+    *count += 1;
+    *count == 1
 }
 
 /// Decrements a reference count. Returns true if the key was removed.

@@ -191,23 +191,19 @@ impl LayoutBuilder<'_> {
 
     /// Returns a topic's actual partition count, or the planned one if it does not exist.
     fn partition_count(&self, topic: &str) -> i32 {
-        let partition_count = self
+        let count = self
             .existing_partitions(topic)
             .or_else(|| self.needed.get(topic).copied());
-        partition_count.unwrap_or(0)
+        count.unwrap_or(0)
     }
 
     /// Formats the names of the topics that do not exist; `None` if all exist.
     fn format_missing<'a>(&self, names: impl Iterator<Item = &'a Arc<str>>) -> Option<String> {
         let names = names.map(|name| &**name);
-        let format_missing: BTreeSet<&str> = names.filter(|name| self.existing_partitions(name).is_none()).collect();
-        let named = format_missing
-            .iter()
-            .take(MAX_LISTED_TOPICS)
-            .copied()
-            .collect::<Vec<_>>();
-        match format_missing.len() - named.len() {
-            _ if format_missing.is_empty() => None,
+        let missing: BTreeSet<&str> = names.filter(|name| self.existing_partitions(name).is_none()).collect();
+        let named = missing.iter().take(MAX_LISTED_TOPICS).copied().collect::<Vec<_>>();
+        match missing.len() - named.len() {
+            _ if missing.is_empty() => None,
             0 => Some(named.join(", ")),
             more => Some(format!("{} and {more} more", named.join(", "))),
         }

@@ -60,14 +60,14 @@ pub(super) fn next_assignment(
             state = MemberState::Waiting;
         }
     }
-    let next_assignment = CurrentAssignment {
+    let next = CurrentAssignment {
         epoch,
         previous_epoch: current.epoch,
         state,
         assigned,
         revoking: OwnedTasks::new(),
     };
-    (next_assignment != *current).then_some(next_assignment)
+    (next != *current).then_some(next)
 }
 
 /// Whether the member can take a task in this role. Owning the task in the other role does not prevent that.

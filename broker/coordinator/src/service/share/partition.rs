@@ -89,13 +89,13 @@ impl<B: Broker> SharePartition<B> {
     }
 
     /// Updates the queue and schedules a save. Returns `None` while it is loading.
-    pub(super) fn update<T>(self: &Arc<Self>, update: impl FnOnce(&mut Queue) -> T) -> Result<Option<T>, Refused> {
+    pub(super) fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut Queue) -> T) -> Result<Option<T>, Refused> {
         let mut inner = self.inner.lock();
         let Some(queue) = inner.queue.as_mut().map_err(|refused| refused.clone())? else {
             return Ok(None);
         };
         let before = queue.version();
-        let result = update(queue);
+        let result = change(queue);
         if queue.version() != before {
             inner.wake();
             if !std::mem::replace(&mut inner.is_saving, true) {

@@ -165,8 +165,6 @@ impl<S: Service> Connection<S> {
 
 /// The time until a connection's next timeout check.
 pub(super) fn tick_interval(limits: &Limits, divisor: u32) -> Duration {
-    let tick_interval = (limits.frame_timeout / divisor).max(Duration::from_millis(1));
-    limits
-        .idle_timeout
-        .map_or(tick_interval, |timeout| tick_interval.min(timeout))
+    let tick = (limits.frame_timeout / divisor).max(Duration::from_millis(1));
+    limits.idle_timeout.map_or(tick, |timeout| tick.min(timeout))
 }

@@ -61,7 +61,7 @@ impl RejectedBatches {
     }
 
     /// Records a batch's own result, as opposed to an inherited error.
-    pub(super) fn entry(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
+    pub(super) fn record(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
         // Corruption affects only that batch, and librdkafka does not retry it.
         let is_transient = |error: &ResponseError| error.is_retriable() && *error != ResponseError::CorruptMessage;
         let error = ResponseError::try_from_code(code).filter(is_transient);
@@ -129,7 +129,7 @@ pub(super) mod tests {
 
     fn record(rejected: &RejectedBatches, index: i32, sequence: i32, code: i16) {
         let (topic, produced) = produce_batch(index, sequence);
-        rejected.entry(&topic, &produced, code);
+        rejected.record(&topic, &produced, code);
     }
 
     fn inherited_code(rejected: &RejectedBatches, index: i32, sequence: i32) -> i16 {

@@ -20,7 +20,7 @@ use crate::peers::call::{Endpoint, PeerRequest, PeerResponse, RequestOrigin, Tab
 
 impl Cluster {
     pub(in crate::peers) fn handle_request(&self, request: PeerRequest, body: Bytes) -> (PeerResponse, Bytes) {
-        let handle_request = match request {
+        let response = match request {
             PeerRequest::State => {
                 let state = self.own_state();
                 PeerResponse::State {
@@ -80,7 +80,7 @@ impl Cluster {
                 PeerResponse::Refused("this request needs its own connection".to_owned())
             }
         };
-        (handle_request, Bytes::new())
+        (response, Bytes::new())
     }
 
     /// The metadata image, if this node is the controller.

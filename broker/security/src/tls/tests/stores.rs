@@ -20,12 +20,9 @@ fn stores(keys: &str, trusted: &str) -> Properties {
 }
 
 fn load_error(keys: &str, changes: &[(&str, &str)]) -> String {
-    let load_error = Server::new(&with(&stores(keys, "root.pem"), changes)).unwrap_err();
-    assert!(
-        !format!("{load_error} {load_error:?}").contains("secret"),
-        "{load_error}"
-    );
-    load_error.to_string()
+    let refusal = Server::new(&with(&stores(keys, "root.pem"), changes)).unwrap_err();
+    assert!(!format!("{refusal} {refusal:?}").contains("secret"), "{refusal}");
+    refusal.to_string()
 }
 
 #[test]

@@ -31,18 +31,18 @@ pub(super) fn next_step(replica: &Replica, target: &[u64]) -> Option<MembershipC
         .next_change(target, &[], |id| replica.has_caught_up(id))
 }
 
-pub(super) fn propose_change(world: &mut World, propose_change: &MembershipChange) {
+pub(super) fn propose_change(world: &mut World, change: &MembershipChange) {
     let deadline = world.now + 5_000;
     loop {
-        assert!(world.now < deadline, "{propose_change:?} does not come about");
+        assert!(world.now < deadline, "{change:?} does not come about");
         let mut is_proposed = false;
         if let Some(leader) = world.leader() {
             world.on_node(leader, |node| {
                 let replica = node.replica().expect("it leads");
-                match replica.propose_membership(propose_change) {
+                match replica.propose_membership(change) {
                     Ok(()) => is_proposed = true,
                     Err(MembershipError::NotLeader | MembershipError::NotReady) => {}
-                    Err(error) => panic!("{propose_change:?}: {error}"),
+                    Err(error) => panic!("{change:?}: {error}"),
                 }
             });
         }

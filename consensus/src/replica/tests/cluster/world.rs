@@ -317,12 +317,12 @@ impl World {
     }
 
     /// Runs an action on a node, then sends its messages and checks the invariants.
-    pub(super) fn on_node(&mut self, id: u64, on_node: impl FnOnce(&mut Node)) {
+    pub(super) fn on_node(&mut self, id: u64, act: impl FnOnce(&mut Node)) {
         let node = &mut self.nodes[id as usize - 1];
         if !node.is_up() {
             return;
         }
-        on_node(node);
+        act(node);
         self.send_and_check(id);
     }
 
@@ -545,20 +545,20 @@ impl World {
                 self.nodes[id as usize - 1].disk.fail_next(Fault::NoSpace, under, times);
             }
             10 if disks => {
-                let inject_fault = if self.random.chance(50) {
+                let fault = if self.random.chance(50) {
                     Fault::WriteError
                 } else {
                     Fault::ShortWrite
                 };
-                self.nodes[id as usize - 1].disk.fail_next(inject_fault, log, 2);
+                self.nodes[id as usize - 1].disk.fail_next(fault, log, 2);
             }
             11 if disks => {
-                let (inject_fault, under) = match self.random.between(0, 3) {
+                let (fault, under) = match self.random.between(0, 3) {
                     0 => (Fault::SyncDataError, log),
                     1 => (Fault::SyncDirError, log),
                     _ => (Fault::SyncDataError, journal),
                 };
-                self.nodes[id as usize - 1].disk.fail_next(inject_fault, under, 1);
+                self.nodes[id as usize - 1].disk.fail_next(fault, under, 1);
             }
             _ => {}
         }

@@ -114,21 +114,21 @@ impl<'a> Translator<'a> {
 
     /// Parses the minimum and maximum count if `first` starts a repetition operator.
     fn repeat_bounds(&mut self, first: char) -> Result<Option<(usize, Option<usize>)>, SyntaxError> {
-        let repeat_bounds = match first {
+        let counts = match first {
             '*' => (0, None),
             '+' => (1, None),
             '?' => (0, Some(1)),
             '{' => {
-                let Some((repeat_bounds, rest)) = parse_braces(self.rest) else {
+                let Some((counts, rest)) = parse_braces(self.rest) else {
                     return Ok(None);
                 };
                 self.rest = rest;
-                repeat_bounds
+                counts
             }
             _ => return Ok(None),
         };
-        match repeat_bounds {
-            (min, max) if (min..=MAX_COUNT).contains(&max.unwrap_or(min)) => Ok(Some(repeat_bounds)),
+        match counts {
+            (min, max) if (min..=MAX_COUNT).contains(&max.unwrap_or(min)) => Ok(Some(counts)),
             _ => Err(SyntaxError::Count),
         }
     }
