@@ -89,6 +89,12 @@ impl HeaderWalk {
         HeaderWalk { data_end, ..self }
     }
 
+    /// Sizes the first read for batches like this one, which precedes the range.
+    pub(super) fn after(self, header: &BatchHeader) -> Self {
+        let is_sparse = header.size() >= CHUNK;
+        HeaderWalk { is_sparse, ..self }
+    }
+
     /// Skips forward to the batch at `position`. Never moves backwards.
     pub(super) fn skip_to(self, position: u64) -> Self {
         let position = position.max(self.position);
@@ -149,7 +155,8 @@ impl HeaderWalk {
         let inside =
             position >= self.chunk_start && position + HEADER_LEN as u64 <= self.chunk_start + self.chunk.len() as u64;
         if !inside {
-            if let Some(from) = self.cold_from.filter(|from| *from <= position) {
+            if let Some(from) = self.cold_from.filter(|from| self.is_sparse && *from <= position) {
+                let from = from.max(self.chunk_start);
                 let to = self.end.min(position + READ_AHEAD_BYTES);
                 // An error counts only if it affects a header.
                 self.cold_from = read_into_cache(&*self.file, from..to).ok().map(|()| to);

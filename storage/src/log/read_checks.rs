@@ -108,7 +108,9 @@ impl LogReader {
     ) -> Result<(u64, i64), LogError> {
         self.verify_header(segment, bytes.start, first.base_offset, first)?;
         let rest = bytes.start + first.size() as u64..reach.min(bytes.end);
-        let mut walk = HeaderWalk::full_scan(segment.file().clone(), rest).with_data_end(bytes.end);
+        let mut walk = HeaderWalk::full_scan(segment.file().clone(), rest)
+            .after(first)
+            .with_data_end(bytes.end);
         let mut next = first.next_offset();
         loop {
             match walk.step().map_err(|error| self.read_error(segment, error))? {
