@@ -175,7 +175,7 @@ impl Log {
         self.roll_back_failed_write()?;
         self.roll_if_due(header, now_ms)?;
         let segment = self.active.segment.clone();
-        let mut part = vec![0; header.size().saturating_sub(1).max(HEADER_LEN)];
+        let mut part = vec![0; header.size().max(HEADER_LEN) - 1];
         part[..PREFIX_LEN].copy_from_slice(&prefix(self.end().offset, header.batch_length, header.leader_epoch));
         part[PREFIX_LEN] = MAGIC as u8;
         let written = write_all_at(&**segment.file(), &[&part], segment.size());

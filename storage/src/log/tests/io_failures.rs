@@ -133,14 +133,18 @@ fn write_failure_is_reported_until_retry_succeeds() {
 #[test]
 fn kill_during_write_retry_leaves_no_corruption() {
     for step in 1..8 {
-        for is_cut in [false, true] {
+        for (is_cut, is_empty) in [(false, false), (true, false), (false, true), (true, true)] {
             let mut scenario = Scenario::new(step, config());
             scenario.begin_epoch().unwrap();
             scenario.append_some(2);
             scenario.flush().unwrap();
             scenario.sync_journal().unwrap();
             scenario.disk.fail_next(Fault::NoSpace, &dir(), 1);
-            assert!(!scenario.append(&[1], 500, None).unwrap());
+            let appended = match is_empty {
+                true => scenario.append_built(crate::record_batch::skipping(1, 1).1, &[]),
+                false => scenario.append(&[1], 500, None),
+            };
+            assert!(!appended.unwrap());
             scenario.disk.halt_at(scenario.disk.operations() + step);
             scenario.log.retry_write(0);
             scenario.disk.kill(is_cut);
