@@ -117,8 +117,9 @@ pub(crate) fn swap_in(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupId, d
             disk.sync_dir(parent).map_err(io("sync", parent))?;
         }
         disk.rename(&new, dir).map_err(io("rename", &new))?;
-        disk.sync_dir(parent).map_err(io("sync", parent))?;
     }
+    // An earlier attempt may have ended between the rename and this sync.
+    disk.sync_dir(parent).map_err(io("sync", parent))?;
     let appended = journal.append(&[(group, Record::Installed { is_in_place: true })]);
     appended.and_then(|_| journal.sync()).map_err(|error: JournalError| {
         let error = std::io::Error::other(error.to_string());
@@ -130,8 +131,24 @@ pub(crate) fn swap_in(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupId, d
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use storage::disk::simulated::{CrashOptions, Keep, SimulatedDisk};
 
     use super::*;
+
+    #[test]
+    fn resumed_install_syncs_an_earlier_rename() {
+        let simulated = SimulatedDisk::new(1);
+        let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
+        let (root, dir) = (Path::new("/"), Path::new("/orders-0"));
+        let (journal, _) = Journal::open(disk.clone(), root).unwrap();
+        disk.create_dir_all(&install_dir(dir)).unwrap();
+        disk.sync_dir(root).unwrap();
+        disk.rename(&install_dir(dir), dir).unwrap();
+        swap_in(&disk, &journal, GroupId::new(uuid::Uuid::from_u128(7), 0), dir).unwrap();
+        let (data, names) = (Keep::Nothing, Keep::Nothing);
+        simulated.crash(CrashOptions { data, names });
+        assert!(dir_exists(&simulated, dir).unwrap());
+    }
 
     #[test]
     fn install_keeps_vote_unless_term_advances() {
