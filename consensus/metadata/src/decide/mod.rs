@@ -96,7 +96,7 @@ pub fn needs_common_node(image: &Image, overrides: &Overrides) -> bool {
 pub fn says_table(overrides: &Overrides) -> bool {
     overrides
         .get("kv.enable")
-        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// The record that deletes a topic, its partitions and its configuration.
@@ -116,4 +116,15 @@ pub fn too_many_records() -> Refusal {
         RefusalKind::Limit,
         format!("The request would create more than {MAX_RECORDS_PER_OPERATION} metadata records."),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn kv_enable_is_parsed_like_other_booleans() {
+        for (value, is_table) in [("true", true), (" TRUE ", true), (" false", false)] {
+            let overrides = [("kv.enable".to_owned(), value.to_owned())].into();
+            assert_eq!(super::says_table(&overrides), is_table, "{value:?}");
+        }
+    }
 }
