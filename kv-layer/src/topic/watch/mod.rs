@@ -302,7 +302,7 @@ impl WatchedPartition {
         if from < self.snapshot_end {
             table.apply_to(self.snapshot_end)?;
         }
-        let (mut changes, mut at) = (Vec::new(), 0);
+        let (mut changes, mut at, mut next) = (Vec::new(), 0, from);
         while at < bytes.len() {
             let header = BatchHeader::parse(&bytes[at..]).map_err(unavailable)?;
             let end = (at + header.size()).min(bytes.len());
@@ -315,10 +315,11 @@ impl WatchedPartition {
                     }
                 }
             }
-            (at, self.next) = (end, header.next_offset());
+            (at, next) = (end, header.next_offset());
         }
-        // After a decoding error, the chunk is read again.
-        schema::decode(table, &mut changes).inspect_err(|_| self.next = from)?;
+        schema::decode(table, &mut changes)?;
+        // Advance last, so that an error loses no change.
+        self.next = next;
         Ok(changes)
     }
 
