@@ -152,12 +152,12 @@ impl Table {
         }
     }
 
-    /// Waits until these unique indexes are ready or have failed.
+    /// Waits until these unique indexes are ready or have failed, or the leadership is lost.
     pub(crate) async fn await_unique(&self, indexes: &[Index]) {
         for constraint in self.uniques.0.load_full().iter() {
-            if indexes.contains(&constraint.index) {
-                // Cannot fail: the sender lives as long as the constraint.
-                let _ = constraint.state.subscribe().wait_for(UniqueState::is_finished).await;
+            if indexes.contains(&constraint.index)
+                && self.wait_as_leader(constraint, UniqueState::is_finished).await.is_ok()
+            {
                 self.await_duplicate_scan(constraint).await;
             }
         }
