@@ -555,6 +555,21 @@ async fn transact(env: Rc<TestEnv>, recorder: Rc<Recorder>, plan: Plan) {
 }
 
 #[test]
+fn commit_aborts_if_table_read_as_missing_exists() {
+    let env = TestEnv::start(&mut World::new(0, false));
+    let (node, tables) = (&env.host.node, &env.tables.all);
+    for (missing, commits) in [(&*tables[2].partition.topic, false), ("never-created", true)] {
+        let part = TxnPart {
+            writes: vec![Write::new(Bytes::from_static(&[0]), Some(bytes(1)), OnlyIf::Always)],
+            missing_tables: vec![missing.to_owned()],
+            ..TxnPart::of(tables[0].clone())
+        };
+        assert_eq!(wait(node, env.coordinator.commit(vec![part])).is_ok(), commits);
+        assert_eq!(tables[0].get(&[0]).unwrap().is_some(), commits);
+    }
+}
+
+#[test]
 fn commit_aborts_if_table_is_retired_after_locking() {
     let env = TestEnv::start(&mut World::new(0, false));
     let (node, tables) = (&env.host.node, &env.tables.all);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use model::{Commit, Error, Precondition, Result, Revision};
+use node::metadata::decide::is_table;
 
 use super::schema::encoded;
 use super::{Topic, distributed, write};
@@ -122,7 +123,7 @@ pub async fn commit_all(
         .iter()
         .map(|(_, commit)| vec![None; commit.writes.len()])
         .collect();
-    let mut absent = Vec::new();
+    let (mut absent, mut missing_tables) = (Vec::new(), Vec::new());
     for (topic, commit) in &commits {
         let is_absent = !topic.exists().await?;
         absent.push(is_absent);
@@ -135,6 +136,8 @@ pub async fn commit_all(
                 .try_for_each(|(key, only_if)| only_if.check(key, None))?;
         }
     }
+    // A missing table has no rows to lock. If it is created before the validation, the commit starts over.
+    let retry = absent.contains(&true).then(|| commits.clone());
     let commits = encoded(commits).await?;
     let Some(tables) = commits.first().map(|(topic, _)| topic.tables.clone()) else {
         return Ok(revisions);
@@ -145,7 +148,11 @@ pub async fn commit_all(
     }
     let (mut requested, mut part_ids, mut parts) = (Vec::new(), Vec::new(), Vec::new());
     for (index, (topic, commit)) in commits.into_iter().enumerate() {
-        for (partition, part) in topic.split_local(commit, &mut requested, index).await? {
+        let topic_parts = topic.split_local(commit, &mut requested, index).await?;
+        if topic_parts.is_empty() && absent[index] && !tables.is_clustered() {
+            missing_tables.push(topic.name().to_owned());
+        }
+        for (partition, part) in topic_parts {
             part_ids.push((index, partition));
             parts.push(part);
         }
@@ -157,15 +164,18 @@ pub async fn commit_all(
     }
     let outcomes = match parts.len() {
         0 => return Ok(revisions),
-        1 => vec![parts.pop().expect("there is one").commit_single().await?],
+        1 if missing_tables.is_empty() => vec![parts.pop().expect("there is one").commit_single().await?],
         _ => {
             let commits = tables.local_coordinator().await?;
-            let work = async move {
-                let done = commits.commit(parts).await;
-                drop(keep);
-                done
-            };
-            tables.worker.run(work).await?
+            parts[0].missing_tables = missing_tables.clone();
+            let is_created = |name: &String| is_table(&tables.node.image(), name);
+            let work = async move { Ok((commits.commit(parts).await, keep)) };
+            match (tables.worker.run(work).await?, retry) {
+                ((Err(Error::Elsewhere(_)), keep), Some(commits)) if missing_tables.iter().any(is_created) => {
+                    return Box::pin(commit_all(commits, keep)).await;
+                }
+                ((outcomes, _), _) => outcomes?,
+            }
         }
     };
     collect_revisions(requested, part_ids.into_iter().zip(outcomes).collect(), revisions)

@@ -28,6 +28,8 @@ pub(crate) struct TxnPart {
     pub(crate) writes: Vec<Write>,
     /// The idempotency id of each write, or empty.
     pub(crate) ids: Vec<WriteId>,
+    /// Tables that were read as missing. The local coordinator checks that they still are.
+    pub(crate) missing_tables: Vec<String>,
 }
 
 impl TxnPart {
@@ -39,6 +41,7 @@ impl TxnPart {
             searches: PredicateReads::default(),
             writes: Vec::new(),
             ids: Vec::new(),
+            missing_tables: Vec::new(),
         }
     }
 }

@@ -14,6 +14,7 @@ pub(super) mod recovery;
 use std::sync::Arc;
 
 use model::{Error, Result};
+use node::metadata::decide::is_table;
 use storage::planted::{Bug, is_planted};
 
 use super::part::{PartResult, assign_offsets, build_batch};
@@ -157,6 +158,13 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
     for (index, (part, unique)) in parts.iter().zip(&mut unique).enumerate() {
         if !part.table.serves() {
             return Err(part.table.out_of_service());
+        }
+        if part
+            .missing_tables
+            .iter()
+            .any(|name| is_table(&part.table.node.image(), name))
+        {
+            return Err(Error::Elsewhere("a table was just created: retry".to_owned()));
         }
         *unique = part
             .table
