@@ -1,8 +1,8 @@
-//! Ballast: holds the machine's free memory, and gives it back as others need it.
+//! Memory ballast: holds the machine's free memory, and releases it as other processes need it.
 //!
-//! A virtual machine's host takes back memory that is free, within seconds, and the next use of it costs two CPU seconds
-//! per GB, whoever uses it. What the ballast holds stays the machine's, so what a server is given in the middle of a
-//! measurement was in use a moment ago. What is freed goes back into the ballast.
+//! A hypervisor reclaims a VM's free memory within seconds, and touching it again costs about two CPU seconds per GB.
+//! The ballast keeps that memory resident, so a server under test gets recently used pages. Freed memory returns to the
+//! ballast.
 
 use std::error::Error;
 use std::fs;
@@ -14,62 +14,61 @@ use serde::Serialize;
 
 use crate::print;
 
-/// What is taken and given back at once: more than the allocator keeps to itself.
-const PIECE: usize = 64 << 20;
-/// Below this much free memory, pieces are given back. The kernel begins to look for memory at a sixth of it.
-const LEAST_FREE: u64 = 640 << 20;
-/// Above this much, pieces are taken.
-const MAX_FREE: u64 = LEAST_FREE + 2 * PIECE as u64;
-/// How often the kernel is asked: a load that writes 2 GB a second needs 4 MB in it.
+/// The unit of allocation, large enough that the allocator returns it to the OS.
+const CHUNK: usize = 64 << 20;
+/// Chunks are released if free memory falls below this. The kernel starts reclaiming at a sixth of it.
+const MIN_FREE: u64 = 640 << 20;
+/// Chunks are allocated if free memory exceeds this.
+const MAX_FREE: u64 = MIN_FREE + 2 * CHUNK as u64;
+/// How often free memory is checked. A load that writes 2 GB/s uses 4 MB in this time.
 const PERIOD: Duration = Duration::from_millis(2);
 
-/// That all is taken.
+/// Printed when the ballast first holds all free memory.
 #[derive(Debug, Serialize)]
-struct Full {
-    /// Bytes that the ballast has.
+struct FullReport {
+    /// Bytes held by the ballast.
     held: usize,
-    /// Bytes that nothing uses, at most, when it is full.
+    /// Maximum bytes left free while the ballast is full.
     most_free: u64,
 }
 
-/// Runs until it is killed; prints a line of JSON when it has taken all for the first time.
+/// Runs until killed. Prints a line of JSON when the ballast is first full.
 pub(crate) fn run() -> Result<(), Box<dyn Error>> {
-    // Should memory run out in spite of it all, this is the process to end.
+    // Make this process the OOM killer's first choice.
     fs::write("/proc/self/oom_score_adj", "1000").map_err(|error| format!("/proc/self/oom_score_adj: {error}"))?;
     let mut held: Vec<Vec<u8>> = Vec::new();
     let mut was_full = false;
     loop {
-        let free = free();
+        let free = free_bytes();
         if free > MAX_FREE {
-            held.extend(taken(((free - MAX_FREE) / PIECE as u64) as usize + 1));
+            held.extend(allocate_chunks(((free - MAX_FREE) / CHUNK as u64) as usize + 1));
             continue;
         }
         if !was_full {
             was_full = true;
-            print(&Full {
-                held: held.len() * PIECE,
+            print(&FullReport {
+                held: held.len() * CHUNK,
                 most_free: MAX_FREE,
             })?;
         }
-        for _ in 0..LEAST_FREE.saturating_sub(free).div_ceil(PIECE as u64) {
+        for _ in 0..MIN_FREE.saturating_sub(free).div_ceil(CHUNK as u64) {
             held.pop();
         }
         thread::sleep(PERIOD);
     }
 }
 
-/// At most `most` new pieces, made by all cores at once.
-fn taken(most: usize) -> Vec<Vec<u8>> {
+/// Allocates up to `max` chunks in parallel, one per core.
+fn allocate_chunks(max: usize) -> Vec<Vec<u8>> {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
-        // Each byte is written: only then is the memory there.
-        let makers: Vec<_> = (0..cores.min(most)).map(|_| scope.spawn(|| vec![1; PIECE])).collect();
-        makers.into_iter().filter_map(|maker| maker.join().ok()).collect()
+        // Write every byte, so that the pages are really allocated.
+        let threads: Vec<_> = (0..cores.min(max)).map(|_| scope.spawn(|| vec![1; CHUNK])).collect();
+        threads.into_iter().filter_map(|handle| handle.join().ok()).collect()
     })
 }
 
-/// Bytes of memory that nothing uses.
-fn free() -> u64 {
+fn free_bytes() -> u64 {
     let info = sysinfo();
     info.freeram * u64::from(info.mem_unit)
 }

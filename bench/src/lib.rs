@@ -1,6 +1,6 @@
-//! Load for any Kafka broker, which `weir bench` uses ([`load::plan`]), and the commands of `weir-bench`: the load, probes of
-//! the machine, and a bare server that says what the machine charges any broker. Each of them prints one line of JSON;
-//! `run.py` puts them together. What a process uses is read by [`process`], for other programs too.
+//! A load generator for any Kafka broker, also used by `weir bench` ([`load::plan`]), and the `weir-bench` commands:
+//! load, hardware probes, and a minimal baseline server. Each prints one line of JSON, which `run.py` collects.
+//! [`process`] reads a process's resource usage.
 
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 mod ballast;
@@ -47,9 +47,9 @@ enum Command {
     RebalancePlan(rebalance_plan::Options),
 }
 
-/// Prints what was found: a line of JSON.
-fn print(found: &impl Serialize) -> Result<(), Box<dyn Error>> {
-    Ok(writeln!(stdout(), "{}", serde_json::to_string(found)?)?)
+/// Prints a result as one line of JSON.
+fn print(result: &impl Serialize) -> Result<(), Box<dyn Error>> {
+    Ok(writeln!(stdout(), "{}", serde_json::to_string(result)?)?)
 }
 
 /// Runs `weir-bench`.

@@ -1,4 +1,4 @@
-//! The binary `weir-bench`.
+//! The `weir-bench` binary.
 
 use std::process::ExitCode;
 

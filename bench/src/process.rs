@@ -1,4 +1,4 @@
-//! What a process used, as /proc tells.
+//! A process's CPU, memory and disk usage, read from `/proc`.
 
 use std::io;
 use std::path::Path;
@@ -8,19 +8,19 @@ use serde::Serialize;
 /// CPU time, in seconds.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct Cpu {
-    /// In the process's own code.
+    /// Time in user mode.
     pub user: f64,
-    /// In the kernel, for it.
+    /// Time in kernel mode.
     pub system: f64,
 }
 
 impl Cpu {
-    /// Both.
+    /// User plus system time.
     pub fn total(self) -> f64 {
         self.user + self.system
     }
 
-    /// What was used since `earlier`.
+    /// The CPU time used since `earlier`.
     pub fn since(self, earlier: Cpu) -> Cpu {
         Cpu {
             user: self.user - earlier.user,
@@ -34,12 +34,11 @@ impl Cpu {
 pub struct Process(u32);
 
 impl Process {
-    /// With this id.
     pub fn new(pid: u32) -> Self {
         Process(pid)
     }
 
-    /// This one.
+    /// The current process.
     pub fn own() -> Self {
         Process(std::process::id())
     }
@@ -56,26 +55,29 @@ impl Process {
             return Ok(Cpu { user, system });
         }
         let stat = self.read("stat")?;
-        cpu_of(&stat).ok_or_else(|| io::Error::other(format!("/proc/{}/stat has no CPU times", self.0)))
+        parse_cpu_times(&stat).ok_or_else(|| io::Error::other(format!("/proc/{}/stat has no CPU times", self.0)))
     }
 
-    /// Resident memory that no file backs, in bytes.
+    /// Anonymous resident memory, in bytes.
     pub fn rss_anon(self) -> io::Result<u64> {
         let kib = field(&self.read("status")?, "RssAnon:").unwrap_or_default();
         Ok(kib << 10)
     }
 
-    /// Bytes that it had written to a disk so far (pages made dirty; a tmpfs does not count).
+    /// Bytes written to disk so far, counted when pages are dirtied. Writes to tmpfs are excluded.
     pub fn written(self) -> io::Result<u64> {
         Ok(field(&self.read("io")?, "write_bytes:").unwrap_or_default())
     }
 }
 
-/// The numbers after the name, which stands in brackets and may hold anything.
-fn cpu_of(stat: &str) -> Option<Cpu> {
-    const USER: usize = 11;
+/// Parses `/proc/PID/stat`. Fields are counted from the last `)`, because the process name may contain anything.
+fn parse_cpu_times(stat: &str) -> Option<Cpu> {
+    const UTIME_INDEX: usize = 11;
     let (_, numbers) = stat.rsplit_once(')')?;
-    let mut times = numbers.split_ascii_whitespace().skip(USER).map(str::parse::<f64>);
+    let mut times = numbers
+        .split_ascii_whitespace()
+        .skip(UTIME_INDEX)
+        .map(str::parse::<f64>);
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     Some(Cpu {
         user: times.next()?.ok()? / ticks,
@@ -93,8 +95,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_brackets_and_blanks_hides_no_number() {
-        let cpu = cpu_of("7 (a) b) S 1 7 7 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0 5 6 7").unwrap();
+    fn parses_stat_with_parentheses_and_spaces_in_name() {
+        let cpu = parse_cpu_times("7 (a) b) S 1 7 7 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0 5 6 7").unwrap();
         let ticks = rustix::param::clock_ticks_per_second() as f64;
         assert_eq!((cpu.user, cpu.system), (250.0 / ticks, 50.0 / ticks));
     }
@@ -107,7 +109,7 @@ mod tests {
 
     #[test]
     #[cfg(all(target_os = "linux", not(weir_portable)))]
-    fn this_process_is_measured() {
+    fn reads_usage_of_current_process() {
         let own = Process::own();
         assert!(own.rss_anon().unwrap() > 0);
         assert!(own.cpu().unwrap().since(Cpu::default()).user >= 0.0);

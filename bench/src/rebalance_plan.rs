@@ -1,4 +1,4 @@
-//! Times the rebalancing planner on made-up clusters.
+//! Times the rebalancing planner on synthetic clusters.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 use weir_balance::{Broker, BrokerState, Cluster, Goal, Load, Partition, Topic, plan};
 
 const REPLICATION_FACTOR: usize = 3;
-/// Topics have these numbers of partitions, in turn.
+/// Partition counts that the topics cycle through.
 const TOPIC_SIZES: [usize; 8] = [1, 1, 3, 6, 12, 50, 128, 300];
 
 /// The size of the cluster.
@@ -18,22 +18,22 @@ pub(crate) struct Options {
     replicas: usize,
 }
 
-/// One plan.
+/// The planner's run time and quality in one scenario.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     case: &'static str,
     racks: usize,
     seconds: f64,
     moved_replicas: usize,
-    /// What the active brokers lack of the mean: no plan that evens them out moves fewer.
+    /// A lower bound on moves: the total number of replicas by which active brokers are below the mean.
     fewest_possible: u64,
-    /// The largest deviations from the mean afterwards, of replicas, leaders and bytes.
+    /// The largest deviation from the mean after the plan, for replicas, leaders and bytes.
     deviation_percent: [f64; 3],
 }
 
 pub(crate) fn run(options: &Options) -> Vec<Report> {
     let all = usize::from(options.brokers);
-    // The brokers that hold the replicas, and those of them that are leaving.
+    // Each case has a name, the number of brokers with replicas, and how many of them are leaving.
     let cases = [
         ("half of the brokers are new", all / 2, 0),
         ("one broker is new", all - 1, 0),
@@ -74,7 +74,8 @@ fn deviation_percent(values: &[u64]) -> f64 {
     (1_000.0 * deviations.fold(0.0, f64::max)).round() / 10.0
 }
 
-/// Replicas are placed in turns, as new topics are. Topics differ in size by a factor of 4,000, their partitions by 2.
+/// Places replicas round-robin, as for new topics. Partition sizes vary by a factor of 4,000 between topics and 2
+/// within one.
 fn cluster(options: &Options, racks: usize, old: usize, leaving: usize) -> Cluster {
     let mut state = 1u64;
     let mut random = move |below: usize| {

@@ -1,32 +1,30 @@
-//! The non-flexible wire: big-endian numbers, strings behind an `i16` length, arrays behind an `i32` count. A read never
-//! passes the end of its frame.
+//! Kafka's non-flexible encoding: big-endian integers, strings with an `i16` length, arrays with an `i32` count. Reads
+//! never pass the end of the frame.
 
 #[cfg(test)]
 mod tests;
 
-/// A frame that ends early, or a length that cannot be.
+/// A frame is truncated or contains an invalid length.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a malformed frame")]
 pub struct Malformed;
 
-/// Reads a frame from front to back. What it hands out stays writable, so that a batch is stamped where it was received.
+/// Reads a frame sequentially. Returned slices are mutable, so a batch's offset can be assigned in place.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a mut [u8],
 }
 
 impl<'a> Reader<'a> {
-    /// Over the bytes of a frame, without its length.
+    /// `frame` excludes the length prefix.
     pub(crate) fn new(frame: &'a mut [u8]) -> Self {
         Self { rest: frame }
     }
 
-    /// How many bytes are left.
-    pub(crate) fn left(&self) -> usize {
+    pub(crate) fn remaining(&self) -> usize {
         self.rest.len()
     }
 
-    /// All that is left.
     pub(crate) fn into_rest(self) -> &'a mut [u8] {
         self.rest
     }
@@ -45,32 +43,27 @@ impl<'a> Reader<'a> {
             .map(|bytes| <[u8; N]>::try_from(&*bytes).expect("N bytes were taken"))
     }
 
-    /// An `i8`; a boolean is one too.
     pub(crate) fn i8(&mut self) -> Result<i8, Malformed> {
         self.array_of().map(i8::from_be_bytes)
     }
 
-    /// An `i16`.
     pub(crate) fn i16(&mut self) -> Result<i16, Malformed> {
         self.array_of().map(i16::from_be_bytes)
     }
 
-    /// An `i32`.
     pub(crate) fn i32(&mut self) -> Result<i32, Malformed> {
         self.array_of().map(i32::from_be_bytes)
     }
 
-    /// An `i64`.
     pub(crate) fn i64(&mut self) -> Result<i64, Malformed> {
         self.array_of().map(i64::from_be_bytes)
     }
 
-    /// A string; null is no string.
+    /// Reads a string. Null is an error.
     pub(crate) fn string(&mut self) -> Result<&'a [u8], Malformed> {
         self.nullable_string()?.ok_or(Malformed)
     }
 
-    /// A string that may be null.
     pub(crate) fn nullable_string(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
         match self.i16()? {
             -1 => Ok(None),
@@ -78,7 +71,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A count of bytes and the bytes; null is none.
+    /// Reads length-prefixed bytes. Null is returned as empty.
     pub(crate) fn bytes(&mut self) -> Result<&'a mut [u8], Malformed> {
         match self.i32()? {
             -1 => Ok(&mut []),
@@ -86,7 +79,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The count of an array, `None` for null; never more than the bytes that are left, so that a loop over it is bounded.
+    /// Reads an array length, or `None` for null. It cannot exceed the remaining bytes, which bounds loops over it.
     pub(crate) fn nullable_array(&mut self) -> Result<Option<usize>, Malformed> {
         match self.i32()? {
             -1 => Ok(None),
@@ -98,33 +91,28 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The count of an array; null is empty.
+    /// Reads an array length. Null is returned as 0.
     pub(crate) fn array(&mut self) -> Result<usize, Malformed> {
         Ok(self.nullable_array()?.unwrap_or(0))
     }
 }
 
-/// What frames are made of, appended to a buffer.
+/// Appends Kafka's primitive types to a buffer.
 pub(crate) trait Put {
-    /// Bytes as they are.
     fn raw(&mut self, bytes: &[u8]) -> &mut Self;
 
-    /// An `i8`; a boolean is one too.
     fn i8(&mut self, value: i8) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }
 
-    /// An `i16`.
     fn i16(&mut self, value: i16) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }
 
-    /// An `i32`.
     fn i32(&mut self, value: i32) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }
 
-    /// An `i64`.
     fn i64(&mut self, value: i64) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }
@@ -135,7 +123,7 @@ pub(crate) trait Put {
         self.raw(value)
     }
 
-    /// The count of an array.
+    /// Writes an array length.
     fn count(&mut self, value: usize) -> &mut Self {
         self.i32(i32::try_from(value).expect("counts are bounded by a frame's bytes"))
     }
@@ -148,15 +136,15 @@ impl Put for Vec<u8> {
     }
 }
 
-/// Begins an answer in `out`: room for its length, and the request's correlation id. Returns where it begins.
-pub(crate) fn begin_answer(out: &mut Vec<u8>, correlation: i32) -> usize {
+/// Starts a response with a placeholder length and the correlation id. Returns its position in `out`.
+pub(crate) fn begin_response(out: &mut Vec<u8>, correlation: i32) -> usize {
     let begin = out.len();
     out.i32(0).i32(correlation);
     begin
 }
 
-/// Ends the frame that begins at `begin`: fills in its length, to which `elsewhere` bytes belong that are not in `out`.
-pub(crate) fn end_frame(out: &mut [u8], begin: usize, elsewhere: usize) {
-    let length = u32::try_from(out.len() - begin - 4 + elsewhere).expect("a frame's parts are bounded by i32 fields");
+/// Fills in the length of the frame at `begin`, including `extra` bytes that are sent separately from `out`.
+pub(crate) fn end_frame(out: &mut [u8], begin: usize, extra: usize) {
+    let length = u32::try_from(out.len() - begin - 4 + extra).expect("a frame's parts are bounded by i32 fields");
     out[begin..begin + 4].copy_from_slice(&length.to_be_bytes());
 }

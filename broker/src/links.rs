@@ -1,4 +1,4 @@
-//! Links in a broker: what they need of it, their start and stop, and their metrics. The crate `link` has the rest.
+//! Starts and stops cluster links and exports their metrics. Replication itself is in the `link` crate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use weir_kafka::api::Context;
 use weir_metrics::{Collector, Kind, Metrics, TextWriter};
 use weir_network::internal_client::InternalClient;
 
-/// How long a link's question to its own cluster may take.
+/// Timeout for a link's requests to the local cluster.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Broker {
-    inside: Arc<InternalClient>,
+    internal_client: Arc<InternalClient>,
     config: Arc<ArcSwap<BrokerConfig>>,
 }
 
 impl Home for Broker {
     fn client(&self) -> LocalBoxFuture<'_, Result<Arc<Cluster>, ClientError>> {
-        Box::pin(self.inside.kafka("weir-link", TIMEOUT))
+        Box::pin(self.internal_client.kafka("weir-link", TIMEOUT))
     }
 
     fn settings(&self) -> Settings {
@@ -34,25 +34,31 @@ impl Home for Broker {
 }
 
 /// The task that keeps a broker's links running.
-pub(crate) struct Running {
-    ending: oneshot::Sender<()>,
+pub(crate) struct LinksTask {
+    stop_tx: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
-impl Running {
-    pub(crate) fn start(context: &Context, inside: Arc<InternalClient>, metrics: &Metrics) -> Self {
+impl LinksTask {
+    pub(crate) fn start(context: &Context, internal_client: Arc<InternalClient>, metrics: &Metrics) -> Self {
         let config = context.config.clone();
-        let links = Arc::new(Links::new(context.node.clone(), Arc::new(Broker { inside, config })));
+        let links = Arc::new(Links::new(
+            context.node.clone(),
+            Arc::new(Broker {
+                internal_client,
+                config,
+            }),
+        ));
         let _ = context.links.set(links.clone());
         metrics.register(Arc::new(LinkMetrics(links.clone())));
-        let (ending, ended) = oneshot::channel();
-        let task = tokio::spawn(async move { links.run(async { drop(ended.await) }).await });
-        Running { ending, task }
+        let (stop_tx, stop_rx) = oneshot::channel();
+        let task = tokio::spawn(async move { links.run(async { drop(stop_rx.await) }).await });
+        LinksTask { stop_tx, task }
     }
 
-    /// After this no link appends anything.
-    pub(crate) async fn end(self) {
-        drop(self.ending);
+    /// Stops the task. No link appends after this returns.
+    pub(crate) async fn stop(self) {
+        drop(self.stop_tx);
         let _ = self.task.await;
     }
 }
@@ -65,7 +71,7 @@ impl Collector for LinkMetrics {
         if all.is_empty() {
             return;
         }
-        let of_topics = |out: &mut TextWriter, value: fn(i64, usize) -> i64| {
+        let per_topic = |out: &mut TextWriter, value: fn(i64, usize) -> i64| {
             for (link, report, _) in &all {
                 for (topic, lag, failing) in report.by_topic() {
                     out.sample(&[("link", link), ("topic", topic)], value(lag, failing));
@@ -75,10 +81,10 @@ impl Collector for LinkMetrics {
         let help =
             "Offsets last reported by the source that are not yet committed here, for partitions led by this node.";
         out.family("weir_link_lag_offsets", Kind::Gauge, help);
-        of_topics(out, |lag, _| lag);
+        per_topic(out, |lag, _| lag);
         let help = "Linked partitions led by this node that cannot be replicated now.";
         out.family("weir_link_failing_partitions", Kind::Gauge, help);
-        of_topics(out, |_, failing| failing as i64);
+        per_topic(out, |_, failing| failing as i64);
         let help = "Bytes of batches that a link has appended on this node.";
         out.family("weir_link_copied_bytes_total", Kind::Counter, help);
         for (link, _, bytes) in &all {

@@ -18,53 +18,52 @@ use weir_network::internal_client::InternalClient;
 /// The state is collected at twice `remote.log.manager.task.interval.ms`, within these bounds.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
-/// It is collected this soon after a failure or a change of settings. Creating or deleting a tiered topic is such a change.
-const SOON: Duration = Duration::from_secs(5);
-/// The limit for each request to the cluster.
+/// Delay until the next save after a failure or a config change, which includes creating or deleting a tiered topic.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Timeout for each request to the cluster.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The running task.
-pub(crate) struct Running {
-    ending: oneshot::Sender<()>,
+pub(crate) struct StateSaverTask {
+    stop_tx: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
-impl Running {
-    /// `None` without tiered storage.
-    pub(crate) fn start(context: &Arc<Context>, inside: Arc<InternalClient>) -> Option<Self> {
+impl StateSaverTask {
+    /// Returns `None` if tiered storage is disabled.
+    pub(crate) fn start(context: &Arc<Context>, client: Arc<InternalClient>) -> Option<Self> {
         let interval_ms = context.config.load().remote.as_ref()?.settings.interval_ms;
         let interval = Duration::from_millis(interval_ms.saturating_mul(2)).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        let (context, (ending, ended)) = (context.clone(), oneshot::channel());
+        let (context, (stop_tx, stop_rx)) = (context.clone(), oneshot::channel());
         // The client's futures cannot move between threads.
         let task = tokio::task::spawn_blocking(move || {
             Handle::current().block_on(async {
                 tokio::select! {
-                    _ = ended => {}
-                    () = run(&context, &inside, interval) => {}
+                    _ = stop_rx => {}
+                    () = run(&context, &client, interval) => {}
                     () = backup::answer_probes(&context.node, interval) => {}
                 }
             });
         });
-        Some(Running { ending, task })
+        Some(StateSaverTask { stop_tx, task })
     }
 
-    /// Does not wait for the store.
-    pub(crate) async fn end(self) {
-        drop(self.ending);
+    /// Stops the task without waiting for requests to the remote store.
+    pub(crate) async fn stop(self) {
+        drop(self.stop_tx);
         let _ = self.task.await;
     }
 }
 
-async fn run(context: &Context, inside: &Arc<InternalClient>, interval: Duration) {
+async fn run(context: &Context, client: &Arc<InternalClient>, interval: Duration) {
     loop {
         if let Some(epoch) = context.node.state_saving_epoch() {
-            save_during(epoch, context, inside, interval).await;
+            save_during_epoch(epoch, context, client, interval).await;
         }
-        sleep(interval.min(SOON)).await;
+        sleep(interval.min(RETRY_INTERVAL)).await;
     }
 }
 
-async fn save_during(epoch: i32, context: &Context, inside: &Arc<InternalClient>, interval: Duration) {
+async fn save_during_epoch(epoch: i32, context: &Context, client: &Arc<InternalClient>, interval: Duration) {
     let node = &context.node;
     let (mut saver, mut has_failed) = (StateSaver::new(node.clone(), epoch), false);
     saver.set_probe_interval(interval);
@@ -72,7 +71,7 @@ async fn save_during(epoch: i32, context: &Context, inside: &Arc<InternalClient>
     while node.state_saving_epoch() == Some(epoch) {
         let (began, image) = (Instant::now(), Arc::clone(&node.image()));
         if (saved.as_ref()).is_none_or(|(at, then)| at.elapsed() >= interval || !image.is_configured_as(then)) {
-            let error = save(&mut saver, context, inside).await.err();
+            let error = save(&mut saver, context, client).await.err();
             saved = error.is_none().then_some((began, image));
             // One failure is normal while leaders change.
             let is_repeated = std::mem::replace(&mut has_failed, error.is_some());
@@ -88,20 +87,20 @@ async fn save_during(epoch: i32, context: &Context, inside: &Arc<InternalClient>
             }
             node.note_state_saving(error.map(|error| format!("cannot save the cluster's state: {error}")));
         }
-        sleep(interval.min(SOON)).await;
+        sleep(interval.min(RETRY_INTERVAL)).await;
     }
     node.note_state_saving(None);
 }
 
-async fn save(saver: &mut StateSaver, context: &Context, inside: &Arc<InternalClient>) -> Result<(), String> {
-    // A controller-only node would answer with its own defaults, which no topic has.
-    let (image, own) = (context.node.image(), context.node.meta().node_id);
+async fn save(saver: &mut StateSaver, context: &Context, client: &Arc<InternalClient>) -> Result<(), String> {
+    // Query a broker: a controller-only node would return its own defaults, which apply to no topic.
+    let (image, own_id) = (context.node.image(), context.node.meta().node_id);
     let brokers = image.brokers().filter(|it| !it.fenced && image.hosts_replicas(it.id));
     let broker = brokers
         .map(|it| it.id)
-        .min_by_key(|id| *id != own)
+        .min_by_key(|id| *id != own_id)
         .ok_or("no broker is running")?;
-    let cluster = inside.kafka_at(broker, "weir-remote-state", TIMEOUT).await;
+    let cluster = client.kafka_at(broker, "weir-remote-state", TIMEOUT).await;
     let cluster = cluster.map_err(|error| error.to_string())?;
     let key_file = context.config.load().settings().text(users::KEY_FILE);
     let seal = key_file.map(|file| move |image: &Image| users::seal(image, file.as_ref()).map_err(|it| it.to_string()));

@@ -1,4 +1,4 @@
-//! One engine, and what is measured of it: a line says what, another one answers a number.
+//! The child process of one engine. It reads benchmark names from stdin and prints one result per line.
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -8,16 +8,16 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::engines::{self, Engine, Key, Person, Result};
 
-/// So long each measurement takes at least.
+/// Minimum duration of a read benchmark.
 const LONG: Duration = Duration::from_secs(2);
 const BATCH: u64 = 10_000;
 const VALUE_LEN: usize = 100;
-/// Rows of one city, which a search finds.
+/// Rows per city, which is the result size of an index search.
 const IN_CITY: u64 = 100;
 /// Rows that are inserted in one measurement.
 const INSERTED: u64 = 100_000;
 
-/// A number that looks like any other.
+/// The SplitMix64 hash.
 fn mixed(mut number: u64) -> u64 {
     number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     number = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -37,7 +37,7 @@ fn value(number: u64) -> Vec<u8> {
     words.take(VALUE_LEN).collect()
 }
 
-/// When something began, by the clock that counts.
+/// A start time on the wall or CPU clock.
 struct Begun(ClockId, Duration);
 
 impl Begun {
@@ -61,7 +61,7 @@ struct Store {
     inserted: [u64; 2],
 }
 
-/// Answers until nobody asks any more, and closes the store.
+/// Runs the requested benchmarks until stdin closes, then closes the store.
 pub fn run(mut args: impl Iterator<Item = String>) -> Result<()> {
     let mut next = || args.next().ok_or("an engine, a directory and a number of keys");
     let mut store = Store {
@@ -151,7 +151,7 @@ impl Store {
         for first in (begin..begin + INSERTED).step_by(BATCH as usize) {
             let person = |id| Person {
                 id,
-                // Those of one city do not lie beside each other.
+                // Spread each city's rows, so that they are not adjacent.
                 city: begin / IN_CITY + id % (INSERTED / IN_CITY),
                 age: mixed(id) % 100,
             };
@@ -180,7 +180,7 @@ impl Store {
     }
 }
 
-/// Has the system read all files into its memory, where there is room; answers their bytes.
+/// Reads all files to warm the page cache, and returns their total size.
 fn warm(dir: &Path) -> Result<f64> {
     let mut bytes = 0.0;
     for entry in std::fs::read_dir(dir)? {
@@ -193,7 +193,7 @@ fn warm(dir: &Path) -> Result<f64> {
     Ok(bytes)
 }
 
-/// Bytes of memory that are this process's own: what the system caches of files is not among them.
+/// Returns this process's anonymous resident memory in bytes, which excludes the page cache.
 fn memory() -> Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));

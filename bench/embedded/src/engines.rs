@@ -1,4 +1,4 @@
-//! What is asked of each engine, and how each of them does it.
+//! The interface that each benchmarked engine implements.
 
 mod fjall;
 mod redb;
@@ -9,13 +9,13 @@ use std::path::Path;
 
 pub use weir::Indexed;
 
-/// Whatever goes wrong ends the run.
+/// Any error aborts the run.
 pub type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// A key of the table that gets are measured on.
+/// A key in the point lookup benchmarks.
 pub type Key = [u8; 16];
 
-/// A row that can have indexes.
+/// A row in the index benchmarks.
 pub struct Person {
     pub id: u64,
     pub city: u64,
@@ -23,27 +23,27 @@ pub struct Person {
 }
 
 impl Person {
-    /// Its fields as JSON, as every engine stores them.
+    /// Encodes the row as the JSON that every engine stores.
     pub fn json(&self) -> String {
         let Person { id, city, age } = self;
         format!("{{\"id\":\"{id:010}\",\"city\":\"city-{city:07}\",\"age\":{age},\"note\":\"{NOTE}\"}}")
     }
 }
 
-/// What makes a row as long as rows are.
+/// Padding that gives a row a typical size.
 pub const NOTE: &str = "so that a row has about a hundred bytes";
 
-/// A store in a directory of its own.
+/// A storage engine with its own directory.
 pub trait Engine {
-    /// Writes rows in one batch, which is on the disk when this returns.
+    /// Durably writes rows in one batch.
     fn put(&self, rows: &[(Key, Vec<u8>)]) -> Result<()>;
-    /// Reads rows one by one, their values copied; answers their bytes.
+    /// Reads rows one by one and copies their values. Returns the total value size.
     fn get(&self, keys: &[Key]) -> Result<usize>;
-    /// The same for all at once, where the engine can.
+    /// Like `get`, but uses a multi-get if the engine has one.
     fn get_many(&self, keys: &[Key]) -> Result<usize>;
-    /// Writes rows in one batch, with an index on the city and one on the age, or without.
+    /// Writes rows in one batch. If `indexed`, also maintains indexes on city and age.
     fn insert(&self, people: &[Person], indexed: bool) -> Result<()>;
-    /// Reads the rows of one city by its index; answers how many.
+    /// Reads one city's rows through the index, and returns their number.
     fn search(&self, city: u64) -> Result<usize>;
 }
 

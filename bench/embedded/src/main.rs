@@ -1,5 +1,5 @@
-//! Weir as an embedded store beside redb and fjall: the same rows, each engine in a process of its own, one loaded at a time and
-//! each row of the table measured on all before the next. See `bench/README.md`.
+//! Compares embedded Weir with redb and fjall on the same rows. Each engine runs in its own process, only one is under
+//! load at a time, and each benchmark runs on all engines before the next starts. See `bench/README.md`.
 
 mod child;
 mod engines;
@@ -18,9 +18,9 @@ struct Options {
     rounds: usize,
     engines: Vec<String>,
     dir: PathBuf,
-    /// The data stays, and is used again where it is there.
+    /// Keep the data for the next run to reuse.
     keep: bool,
-    /// Seconds of the processes' CPU count, and not those of the wall: for a machine that does something else, too.
+    /// Measure CPU time instead of wall time, for a busy machine.
     cpu: bool,
 }
 
@@ -59,7 +59,7 @@ impl Options {
     }
 }
 
-/// An engine in a process of its own.
+/// A child process that runs one engine.
 struct Served {
     child: Child,
     ask: Option<ChildStdin>,
@@ -90,7 +90,7 @@ impl Served {
         answer.trim().parse().map_err(|_| format!("{what} failed").into())
     }
 
-    /// Lets it close its store in order.
+    /// Closes stdin and waits for the engine to shut down cleanly.
     fn end(mut self) -> Result<()> {
         self.ask = None;
         match self.child.wait()?.success() {
@@ -100,7 +100,7 @@ impl Served {
     }
 }
 
-/// What is measured, in its order, with its unit.
+/// The rows of the result table: each benchmark's name and title.
 const ROWS: [(&str, &str); 8] = [
     ("get", "gets, million a second"),
     ("many", "gets of 64 at once, million a second"),
@@ -152,7 +152,7 @@ fn main() -> Result<()> {
         for name in ["get", "many", "plain", "indexed", "search"] {
             for (number, served) in served.iter_mut().enumerate() {
                 let figure = served.measure(name)?;
-                // The first time warms.
+                // The first round is a warm-up.
                 if round > 0 {
                     note(name, number, figure);
                 }

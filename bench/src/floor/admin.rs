@@ -1,18 +1,17 @@
-//! CreateTopics 2 to 4, DeleteTopics 1 to 3, InitProducerId 0 and 1. A new topic's configurations, replicas and
-//! assignments are read and not heeded.
+//! CreateTopics v2-4, DeleteTopics v1-3 and InitProducerId v0-1. A new topic's configs, replication factor and
+//! assignments are ignored.
 
 use super::connection::Header;
 use super::topics::Topics;
-use crate::wire::{Malformed, Put as _, Reader, begin_answer, end_frame};
+use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
-/// Makes the topics.
 pub(super) fn create_topics(
     header: Header,
     mut request: Reader<'_>,
     topics: &Topics,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
-    let begin = begin_answer(out, header.correlation);
+    let begin = begin_response(out, header.correlation);
     out.i32(0); // throttle time
     let count = request.array()?;
     out.count(count);
@@ -37,14 +36,13 @@ pub(super) fn create_topics(
     Ok(())
 }
 
-/// Deletes the topics.
 pub(super) fn delete_topics(
     header: Header,
     mut request: Reader<'_>,
     topics: &Topics,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
-    let begin = begin_answer(out, header.correlation);
+    let begin = begin_response(out, header.correlation);
     out.i32(0); // throttle time
     let count = request.array()?;
     out.count(count);
@@ -57,9 +55,9 @@ pub(super) fn delete_topics(
     Ok(())
 }
 
-/// A producer id that nobody has, in epoch 0.
+/// Responds with a new producer id at epoch 0.
 pub(super) fn init_producer_id(header: Header, topics: &Topics, out: &mut Vec<u8>) {
-    let begin = begin_answer(out, header.correlation);
+    let begin = begin_response(out, header.correlation);
     out.i32(0); // throttle time
     out.i16(0); // error
     out.i64(topics.next_producer_id());

@@ -1,75 +1,63 @@
-//! One connection: a thread that reads frames, answers each in turn, and sends what it owes before it waits for more.
-//! The buffers are the connection's own and are used again, so that Produce and Fetch allocate nothing.
+//! A connection's thread handles frames in order, and flushes pending responses before it reads again. Buffers are
+//! reused, so Produce and Fetch do not allocate.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use super::fetch::Piece;
+use super::fetch::FileRange;
 use super::topics::Topics;
 use super::{admin, fetch, metadata, produce, ring, set_send_buffer};
 use crate::wire::{Malformed, Reader};
 
-/// A longer frame closes the connection, bytes.
+/// Maximum frame size in bytes. A larger frame closes the connection.
 const MAX_FRAME: usize = 64 * 1024 * 1024;
-/// What a connection reads at once while no frame asks for more, bytes.
+/// Initial size of the read buffer, which grows for larger frames.
 const READ_BYTES: usize = 64 * 1024;
-/// Room that an answer needs beside what a frame names: the frame of an empty answer, with its throttle time.
-const FRAME_LENGTH: usize = 4;
+/// Size of a frame's length prefix.
+const LENGTH_PREFIX: usize = 4;
 
 /// Why a connection ends.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionError {
-    /// The client went away.
+    /// The client disconnected.
     #[error("{0}")]
     Io(#[from] io::Error),
     /// A durable write failed.
     #[error("cannot write to the ring: {0}")]
     Ring(io::Error),
-    /// Bytes that are no request.
+    /// The request cannot be parsed.
     #[error("{0}")]
     Malformed(#[from] Malformed),
     /// A frame's length is negative or beyond the limit.
     #[error("a frame of {0} bytes")]
     FrameLength(i32),
-    /// An API, or a version of it, that the floor has not.
+    /// The API or version is not implemented.
     #[error("no API {key} in version {version}")]
-    Unsupported {
-        /// The API's number.
-        key: i16,
-        /// The version asked for.
-        version: i16,
-    },
+    Unsupported { key: i16, version: i16 },
 }
 
-/// What every request's header says.
+/// A Kafka request header.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Header {
-    /// The API's number.
     pub(super) key: i16,
-    /// The request's version.
     pub(super) version: i16,
-    /// To be sent back with the answer.
     pub(super) correlation: i32,
 }
 
-/// One connection.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// The client's end.
     pub(super) stream: TcpStream,
-    /// All topics.
     pub(super) topics: Arc<Topics>,
-    /// Answers that are not yet sent.
+    /// Responses that are not yet sent.
     pub(super) out: Vec<u8>,
-    /// The file ranges of the fetch at hand.
-    pub(super) pieces: Vec<Piece>,
+    /// The file ranges of the current fetch.
+    pub(super) ranges: Vec<FileRange>,
     /// Whether this round of requests includes a Produce.
     has_produced: bool,
 }
 
 impl Connection {
-    /// Over a socket that was accepted.
     pub(super) fn new(stream: TcpStream, topics: Arc<Topics>) -> Result<Self, ConnectionError> {
         stream.set_nodelay(true)?;
         set_send_buffer(&stream)?;
@@ -77,15 +65,15 @@ impl Connection {
             stream,
             topics,
             out: Vec::with_capacity(4096),
-            pieces: Vec::new(),
+            ranges: Vec::new(),
             has_produced: false,
         })
     }
 
-    /// Answers until the client closes.
+    /// Handles requests until the client disconnects.
     pub(super) fn serve(mut self) -> Result<(), ConnectionError> {
         let (mut memory, start) = match self.topics.ring {
-            // It fits any frame, because growing would lose the alignment. Unused pages cost nothing.
+            // Allocate for the largest frame, because growing would lose the alignment. Unused pages cost nothing.
             Some(_) => ring::aligned(MAX_FRAME + ring::BLOCK),
             None => (vec![0; READ_BYTES], 0),
         };
@@ -93,20 +81,20 @@ impl Connection {
         loop {
             let buffer = &mut memory[start..];
             let mut begin = 0;
-            let mut needed = FRAME_LENGTH;
+            let mut needed = LENGTH_PREFIX;
             while let Some(length) = buffer[begin..filled].first_chunk() {
                 let length = i32::from_be_bytes(*length);
                 needed = usize::try_from(length)
                     .ok()
                     .filter(|&length| length <= MAX_FRAME)
                     .ok_or(ConnectionError::FrameLength(length))?
-                    + FRAME_LENGTH;
+                    + LENGTH_PREFIX;
                 if filled - begin < needed {
                     break;
                 }
-                self.answer(&mut buffer[begin + FRAME_LENGTH..begin + needed])?;
+                self.handle_request(&mut buffer[begin + LENGTH_PREFIX..begin + needed])?;
                 begin += needed;
-                needed = FRAME_LENGTH;
+                needed = LENGTH_PREFIX;
             }
             if std::mem::take(&mut self.has_produced)
                 && let Some(ring) = &self.topics.ring
@@ -114,7 +102,7 @@ impl Connection {
                 ring.write(&buffer[..begin.next_multiple_of(ring::BLOCK)])
                     .map_err(ConnectionError::Ring)?;
             }
-            self.send()?;
+            self.flush()?;
             buffer.copy_within(begin..filled, 0);
             filled -= begin;
             if buffer.len() < needed {
@@ -127,8 +115,8 @@ impl Connection {
         }
     }
 
-    /// Sends the answers that are owed.
-    pub(super) fn send(&mut self) -> io::Result<()> {
+    /// Sends the buffered responses.
+    pub(super) fn flush(&mut self) -> io::Result<()> {
         if !self.out.is_empty() {
             self.stream.write_all(&self.out)?;
             self.out.clear();
@@ -136,7 +124,7 @@ impl Connection {
         Ok(())
     }
 
-    fn answer(&mut self, frame: &mut [u8]) -> Result<(), ConnectionError> {
+    fn handle_request(&mut self, frame: &mut [u8]) -> Result<(), ConnectionError> {
         let mut reader = Reader::new(frame);
         let header = Header {
             key: reader.i16()?,

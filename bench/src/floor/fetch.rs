@@ -1,5 +1,5 @@
-//! Fetch, versions 4 to 11, without sessions. The answer's header is small and written; the batches go from the file to
-//! the socket. A request for one partition waits on it; one for several looks at all of them every few milliseconds.
+//! Fetch v4-11, without sessions. Headers are written from a buffer, and batches with `sendfile`. A fetch of one
+//! partition blocks on it; a fetch of several polls them every few milliseconds.
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
@@ -9,67 +9,66 @@ use rustix::fs::sendfile;
 use rustix::net::{SendFlags, send};
 
 use super::connection::{Connection, ConnectionError, Header};
-use super::partition::{Found, Partition};
+use super::partition::{LogSlice, Partition};
 use super::topics::Topics;
-use crate::wire::{Malformed, Put as _, Reader, begin_answer, end_frame};
+use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
-/// Kafka's code for an offset that the partition has not.
 const OFFSET_OUT_OF_RANGE: i16 = 1;
-/// How often a long poll of several partitions looks at them.
-const NAP: Duration = Duration::from_millis(5);
+/// How often a waiting fetch of several partitions checks them.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A file's range that belongs into the answer.
+/// A file range that is part of a response.
 #[derive(Debug)]
-pub(super) struct Piece {
-    /// Where in the answer's written part it comes.
+pub(super) struct FileRange {
+    /// The position in the response buffer where this range is inserted.
     at: usize,
     partition: Arc<Partition>,
-    found: Found,
+    found: LogSlice,
 }
 
-/// What the request's first fields say.
+/// The request's `max_wait_ms` and `min_bytes`.
 #[derive(Debug)]
 struct Limits {
     wait: Duration,
     min_bytes: usize,
 }
 
-/// Answers, after it waited until there is as much as is asked for.
+/// Waits for `min_bytes` or the deadline, then responds.
 pub(super) fn fetch(header: Header, request: Reader<'_>, connection: &mut Connection) -> Result<(), ConnectionError> {
-    // What is owed goes first: the answer may take its time, and its pieces are counted from its begin.
-    connection.send()?;
-    let asked = request.into_rest();
+    // Flush earlier responses first: this fetch may block, and range positions count from the start of the buffer.
+    connection.flush()?;
+    let body = request.into_rest();
     let begun = Instant::now();
     loop {
         let Connection {
-            topics, out, pieces, ..
+            topics, out, ranges, ..
         } = connection;
         out.clear();
-        pieces.clear();
-        let (limits, failed) = look(header, Reader::new(&mut *asked), topics, out, pieces)?;
-        let length = pieces.iter().map(|piece| piece.found.length).sum::<usize>();
+        ranges.clear();
+        let (limits, failed) = build_response(header, Reader::new(&mut *body), topics, out, ranges)?;
+        let length = ranges.iter().map(|range| range.found.length).sum::<usize>();
         let deadline = begun + limits.wait;
         let now = Instant::now();
-        if failed || length >= limits.min_bytes || now >= deadline || pieces.is_empty() {
+        if failed || length >= limits.min_bytes || now >= deadline || ranges.is_empty() {
             end_frame(out, 0, length);
-            return Ok(connection.send_pieces()?);
+            return Ok(connection.send_with_ranges()?);
         }
-        let until = if pieces.len() == 1 {
+        let until = if ranges.len() == 1 {
             deadline
         } else {
-            deadline.min(now + NAP)
+            deadline.min(now + POLL_INTERVAL)
         };
-        pieces[0].partition.wait_past(pieces[0].found.end_offset, until);
+        ranges[0].partition.wait_past(ranges[0].found.end_offset, until);
     }
 }
 
-/// Puts the answer as of now into `out` and `pieces`; `true` if a partition has an error, which nobody waits for.
-fn look(
+/// Builds the response from the current logs. Also returns whether a partition has an error, which ends the wait.
+fn build_response(
     header: Header,
     mut request: Reader<'_>,
     topics: &Topics,
     out: &mut Vec<u8>,
-    pieces: &mut Vec<Piece>,
+    ranges: &mut Vec<FileRange>,
 ) -> Result<(Limits, bool), Malformed> {
     let version = header.version;
     let _replica_id = request.i32()?;
@@ -80,7 +79,7 @@ fn look(
     if version >= 7 {
         let _session = (request.i32()?, request.i32()?);
     }
-    begin_answer(out, header.correlation);
+    begin_response(out, header.correlation);
     out.i32(0); // throttle time
     if version >= 7 {
         out.i16(0); // error
@@ -114,13 +113,13 @@ fn look(
                         if found.in_range { 0 } else { OFFSET_OUT_OF_RANGE },
                     )
                 }
-                Err(error) => (None, Found::nothing(), error.code()),
+                Err(error) => (None, LogSlice::empty(), error.code()),
             };
             failed |= error != 0;
             left = left.saturating_sub(found.length);
             put_partition(version, index, error, &found, out);
             if let Some(partition) = partition {
-                pieces.push(Piece {
+                ranges.push(FileRange {
                     at: out.len(),
                     partition,
                     found,
@@ -131,8 +130,8 @@ fn look(
     Ok((Limits { wait, min_bytes }, failed))
 }
 
-/// What the answer says of a partition, up to its batches.
-fn put_partition(version: i16, index: i32, error: i16, found: &Found, out: &mut Vec<u8>) {
+/// Writes a partition's response fields that precede its batches.
+fn put_partition(version: i16, index: i32, error: i16, found: &LogSlice, out: &mut Vec<u8>) {
     out.i32(index);
     out.i16(error);
     out.i64(found.end_offset); // high watermark
@@ -148,12 +147,11 @@ fn put_partition(version: i16, index: i32, error: i16, found: &Found, out: &mut 
 }
 
 impl Connection {
-    /// Sends the answer in `out`, with the files' ranges where they belong. To read 16 KB into `out` and send them with
-    /// the header is as many calls and costs a third more CPU at the same rate; from 64 KB on it costs the same, and the
-    /// client, which finds the bytes in the cache, a half to two thirds less.
-    fn send_pieces(&mut self) -> io::Result<()> {
+    /// Sends `out` with the file ranges inserted. Copying small ranges into `out` instead would save no system call and
+    /// cost more CPU.
+    fn send_with_ranges(&mut self) -> io::Result<()> {
         let mut sent = 0;
-        for Piece { at, partition, found } in self.pieces.drain(..).filter(|piece| piece.found.length > 0) {
+        for FileRange { at, partition, found } in self.ranges.drain(..).filter(|range| range.found.length > 0) {
             while sent < at {
                 sent += send(&self.stream, &self.out[sent..at], SendFlags::MORE | SendFlags::NOSIGNAL)?;
             }

@@ -1,31 +1,21 @@
-//! What clients ask before they produce or fetch: ApiVersions 0, Metadata 0 to 7, ListOffsets 1 and 2. The floor is a
-//! cluster of one node, which leads every partition.
+//! ApiVersions v0, Metadata v0-7 and ListOffsets v1-2. The baseline server is a single node that leads every partition.
 
 use std::ops::RangeInclusive;
 
 use super::connection::{Connection, ConnectionError, Header};
 use super::topics::Topics;
-use crate::wire::{Malformed, Put as _, Reader, begin_answer, end_frame};
+use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
-/// API number of Produce.
 pub(super) const PRODUCE: i16 = 0;
-/// API number of Fetch.
 pub(super) const FETCH: i16 = 1;
-/// API number of ListOffsets.
 pub(super) const LIST_OFFSETS: i16 = 2;
-/// API number of Metadata.
 pub(super) const METADATA: i16 = 3;
-/// API number of ApiVersions.
 pub(super) const API_VERSIONS: i16 = 18;
-/// API number of CreateTopics.
 pub(super) const CREATE_TOPICS: i16 = 19;
-/// API number of DeleteTopics.
 pub(super) const DELETE_TOPICS: i16 = 20;
-/// API number of InitProducerId.
 pub(super) const INIT_PRODUCER_ID: i16 = 22;
 
-/// Every API that is answered.
-const APIS: [i16; 8] = [
+const SUPPORTED_APIS: [i16; 8] = [
     PRODUCE,
     FETCH,
     LIST_OFFSETS,
@@ -35,16 +25,14 @@ const APIS: [i16; 8] = [
     DELETE_TOPICS,
     INIT_PRODUCER_ID,
 ];
-/// Kafka's code for a version that a server has not.
 const UNSUPPORTED_VERSION: i16 = 35;
-/// The only node.
 const NODE_ID: i32 = 1;
-/// In a ListOffsets request: the end.
+/// The ListOffsets timestamp for the log end offset.
 const LATEST: i64 = -1;
-/// In a ListOffsets request: the begin.
+/// The ListOffsets timestamp for the log start offset.
 const EARLIEST: i64 = -2;
 
-/// The versions of an API; none of an unknown one. All are from before the flexible wire.
+/// Returns an API's supported versions, or an empty range. None is a flexible version.
 pub(super) fn supported(key: i16) -> RangeInclusive<i16> {
     match key {
         PRODUCE => 3..=7,
@@ -59,12 +47,12 @@ pub(super) fn supported(key: i16) -> RangeInclusive<i16> {
     }
 }
 
-/// The table, in version 0 whatever was asked for: with the error a newer client asks again in a version it finds there.
+/// Always responds in v0. A newer request gets UNSUPPORTED_VERSION, and the client retries with a listed version.
 pub(super) fn api_versions(header: Header, out: &mut Vec<u8>) {
-    let begin = begin_answer(out, header.correlation);
+    let begin = begin_response(out, header.correlation);
     out.i16(if header.version == 0 { 0 } else { UNSUPPORTED_VERSION });
-    out.count(APIS.len());
-    for key in APIS {
+    out.count(SUPPORTED_APIS.len());
+    for key in SUPPORTED_APIS {
         let versions = supported(key);
         out.i16(key);
         out.i16(*versions.start());
@@ -73,7 +61,7 @@ pub(super) fn api_versions(header: Header, out: &mut Vec<u8>) {
     end_frame(out, begin, 0);
 }
 
-/// The node and the topics asked for, which are made if they are missing.
+/// Responds with this node and the requested topics, creating missing ones.
 pub(super) fn metadata(
     header: Header,
     mut request: Reader<'_>,
@@ -88,7 +76,7 @@ pub(super) fn metadata(
             .collect::<Result<Vec<Box<[u8]>>, _>>()?,
         _ => topics.names(),
     };
-    let begin = begin_answer(out, header.correlation);
+    let begin = begin_response(out, header.correlation);
     if version >= 3 {
         out.i32(0); // throttle time
     }
@@ -114,7 +102,7 @@ pub(super) fn metadata(
 }
 
 fn put_topic(version: i16, name: &[u8], topics: &Topics, out: &mut Vec<u8>) {
-    let (error, partitions) = match topics.partitions_of(name) {
+    let (error, partitions) = match topics.partition_count(name) {
         Ok(partitions) => (0, partitions),
         Err(error) => (error.code(), 0),
     };
@@ -141,14 +129,14 @@ fn put_topic(version: i16, name: &[u8], topics: &Topics, out: &mut Vec<u8>) {
     }
 }
 
-/// The begin or the end of partitions; no offset for any other time.
+/// Supports only the earliest and latest offsets, not lookup by timestamp.
 pub(super) fn list_offsets(
     header: Header,
     mut request: Reader<'_>,
     topics: &Topics,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
-    let begin = begin_answer(out, header.correlation);
+    let begin = begin_response(out, header.correlation);
     let _replica_id = request.i32()?;
     if header.version >= 2 {
         let _isolation_level = request.i8()?;

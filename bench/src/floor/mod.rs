@@ -1,8 +1,7 @@
-//! The floor: a bare server that does what every broker must and nothing else, so that its cost is what this machine
-//! charges any broker. One blocking thread per connection reads frames, checks the CRC of each batch, stamps its offset,
-//! writes it into one file per partition and answers; a fetch answers a small header and hands the file's range to
-//! `sendfile`. Nothing is synced, recovered, replicated, deduplicated or authorised: what a broker adds to these costs is
-//! its own. Files of an earlier run are overwritten.
+//! The floor: a minimal Kafka server whose cost is a lower bound for any broker on this machine. One blocking thread
+//! per connection reads frames, checks each batch's CRC, assigns its offset, appends it to the partition's file and
+//! responds. Fetches use `sendfile`. There is no fsync, recovery, replication, deduplication or authorization. Files of
+//! an earlier run are overwritten.
 //!
 //! With `--durable` it measures the cost of durability instead: a connection writes all requests that have arrived to a
 //! [`ring`] with one synced write, and then responds. It writes nothing else, so it cannot serve fetches.
@@ -29,16 +28,12 @@ use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use topics::Topics;
 
-/// Stack of a connection's thread, bytes: it holds no array, and ten thousand of them must fit.
+/// Connection threads get a small stack: they hold no large arrays, and ten thousand must fit.
 const STACK_BYTES: usize = 256 * 1024;
 
-/// What a socket may hold that is sent and not yet received, bytes; the kernel doubles it. Left to itself the kernel goes
-/// up to 4 MB, and 4 MB fetches are then the work of two cores that pass each other cold memory and wake each other up.
-/// With less on its way a sender and its receiver take turns on one. Over 1 and 8 connections, with other work on the
-/// two cores: by the kernel 1.0 and 2.1 GB/s at 0.36 and 0.31 CPU seconds per GB; 64 KiB 2.0 and 3.4 at 0.10 and 0.13;
-/// 128 KiB 2.6 and 4.5 at 0.10 and 0.13; 200 kB 1.3 and 3.8 at 0.38 and 0.12. 32 KiB are less than two segments of
-/// loopback, and each waits for a delayed acknowledgement. Smaller calls of sendfile and non-blocking ones with poll
-/// change nothing.
+/// The socket send buffer in bytes, which the kernel doubles. With auto-tuning (up to 4 MB), sender and receiver run on
+/// different cores and exchange cold memory, which costs CPU and throughput. 32 KiB would be less than two loopback
+/// segments, so each would wait for a delayed ACK.
 const SEND_BUFFER: usize = 131_072;
 
 /// Of the floor.
@@ -80,8 +75,8 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// A connection from its first byte to its last. The first that is closed for what it sent is worth a line; a flood of
-/// them would cost more than it should.
+/// Serves one connection. Only the first protocol error in the process is logged, because a flood of them would be
+/// costly.
 fn serve(stream: TcpStream, topics: Arc<Topics>) {
     static FIRST: Once = Once::new();
     match Connection::new(stream, topics).and_then(Connection::serve) {
@@ -90,12 +85,12 @@ fn serve(stream: TcpStream, topics: Arc<Topics>) {
     }
 }
 
-/// Keeps what is on its way small, on a socket that sends much.
+/// Limits the data in flight on a socket.
 pub(crate) fn set_send_buffer(stream: &TcpStream) -> io::Result<()> {
     Ok(set_socket_send_buffer_size(stream, SEND_BUFFER)?)
 }
 
-/// Connections and partitions are files: as many as the system lets this process have.
+/// Raises the open-file limit to the maximum, because each connection and partition needs a descriptor.
 fn raise_open_files() -> io::Result<()> {
     let limit = getrlimit(Resource::Nofile);
     Ok(setrlimit(

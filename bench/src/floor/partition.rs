@@ -1,5 +1,5 @@
-//! One partition: a file of batches, one after the other from position 0 on, and in memory where each begins. A batch is
-//! in `Log::batches` only when its bytes are in the file, so a fetch sees whole batches only.
+//! A partition: one file of batches, with an in-memory index of their positions. A batch is visible in `Log::batches`
+//! only after it is written, so a fetch sees only whole batches.
 
 #[cfg(test)]
 mod tests;
@@ -11,44 +11,42 @@ use std::path::Path;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-/// Bytes of a batch before the length that `batchLength` tells: base offset and the length itself.
+/// Size of the base offset and `batchLength` fields, which `batchLength` does not count.
 const LENGTH_END: usize = 12;
-/// Where the leader epoch ends and the magic stands.
+/// Position of the magic byte in a batch, right after the leader epoch.
 const MAGIC: usize = 16;
-/// Where the CRC stands; it covers everything behind it.
+/// Position of the CRC, which covers everything after it.
 const CRC: usize = 17;
-/// Where the last offset delta stands.
+/// Position of `lastOffsetDelta` in a batch.
 const LAST_OFFSET_DELTA: usize = 23;
-/// Bytes of a batch before its first record.
+/// Size of a batch header.
 const HEADER: usize = 61;
 
-/// Why a batch is not appended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AppendError {
-    /// No batch of magic 2, cut short, or with another CRC than it says.
+    /// The batch is truncated, is not magic 2, or fails its CRC check.
     #[error("a batch is corrupt")]
     Corrupt,
-    /// The file does not take it.
     #[error("the partition's file does not take a batch: {0}")]
     Io(#[from] io::Error),
 }
 
-/// What a fetch finds.
+/// The part of a log that a fetch returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Found {
-    /// Where its first batch begins in the file.
+pub(super) struct LogSlice {
+    /// File position of the first batch.
     pub(super) position: u64,
-    /// Bytes of whole batches.
+    /// Total size of the batches in bytes.
     pub(super) length: usize,
-    /// The next offset to be given, which is also the high watermark.
+    /// The log end offset, which is also the high watermark.
     pub(super) end_offset: i64,
-    /// Whether the offset asked for is one that the partition has, or its end.
+    /// Whether the fetch offset is within the log or at its end.
     pub(super) in_range: bool,
 }
 
-impl Found {
-    /// Of a partition that cannot be had.
-    pub(super) fn nothing() -> Self {
+impl LogSlice {
+    /// The result for an unknown partition.
+    pub(super) fn empty() -> Self {
         Self {
             position: 0,
             length: 0,
@@ -58,10 +56,8 @@ impl Found {
     }
 }
 
-/// One partition.
 #[derive(Debug)]
 pub(super) struct Partition {
-    /// The batches.
     pub(super) file: File,
     log: Mutex<Log>,
     grown: Condvar,
@@ -72,7 +68,7 @@ struct Log {
     batches: Vec<Batch>,
     end_offset: i64,
     end_position: u64,
-    /// Long polls that wait: without one, an append wakes nobody.
+    /// Number of waiting fetches. If it is 0, an append skips the notification.
     waiting: usize,
 }
 
@@ -83,7 +79,7 @@ struct Batch {
 }
 
 impl Partition {
-    /// An empty one; a file at `path` loses what it has.
+    /// Creates an empty partition, truncating any file at `path`.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         let file = File::options()
             .read(true)
@@ -118,7 +114,7 @@ impl Partition {
             });
             batch[..8].copy_from_slice(&end_offset.to_be_bytes());
             batch[LENGTH_END..MAGIC].copy_from_slice(&0_i32.to_be_bytes());
-            end_offset += i64::from(number(batch, LAST_OFFSET_DELTA)) + 1;
+            end_offset += i64::from(read_i32(batch, LAST_OFFSET_DELTA)) + 1;
             at += size(batch);
         }
         if let Err(error) = self.file.write_all_at(records, log.end_position) {
@@ -141,15 +137,15 @@ impl Partition {
         let mut log = self.log();
         let base_offset = log.end_offset;
         while !records.is_empty() {
-            log.end_offset += i64::from(number(records, LAST_OFFSET_DELTA)) + 1;
+            log.end_offset += i64::from(read_i32(records, LAST_OFFSET_DELTA)) + 1;
             records = &records[size(records)..];
         }
         Ok(base_offset)
     }
 
-    /// Whole batches from the one with `offset` on, of at most `limit` bytes together; the first even beyond the limit if
-    /// `at_least_one`.
-    pub(super) fn find(&self, offset: i64, limit: usize, at_least_one: bool) -> Found {
+    /// Returns up to `limit` bytes of whole batches, starting with the one that contains `offset`. With `at_least_one`,
+    /// the first batch may exceed the limit.
+    pub(super) fn find(&self, offset: i64, limit: usize, at_least_one: bool) -> LogSlice {
         let log = self.log();
         let Log {
             end_offset,
@@ -158,7 +154,7 @@ impl Partition {
         } = *log;
         let in_range = (0..=end_offset).contains(&offset);
         if !in_range || offset == end_offset {
-            return Found {
+            return LogSlice {
                 position: end_position,
                 length: 0,
                 end_offset,
@@ -167,17 +163,17 @@ impl Partition {
         }
         let first = log.batches.partition_point(|batch| batch.base_offset <= offset) - 1;
         let position = log.batches[first].position;
-        let most = position + limit as u64;
+        let max_end = position + limit as u64;
         let end_of = |index: usize| log.batches.get(index + 1).map_or(end_position, |next| next.position);
-        let end = if most >= end_position {
+        let end = if max_end >= end_position {
             end_position
-        } else if at_least_one && end_of(first) > most {
+        } else if at_least_one && end_of(first) > max_end {
             end_of(first)
         } else {
-            log.batches[log.batches.partition_point(|batch| batch.position <= most) - 1].position
+            log.batches[log.batches.partition_point(|batch| batch.position <= max_end) - 1].position
         };
         let length = usize::try_from(end - position).expect("at most the limit, or a batch, which came in a frame");
-        Found {
+        LogSlice {
             position,
             length,
             end_offset,
@@ -185,12 +181,11 @@ impl Partition {
         }
     }
 
-    /// The next offset to be given.
     pub(super) fn end_offset(&self) -> i64 {
         self.log().end_offset
     }
 
-    /// Waits until the partition has more than `end_offset`, or until `deadline`.
+    /// Waits until the log grows past `end_offset`, or until `deadline`.
     pub(super) fn wait_past(&self, end_offset: i64, deadline: Instant) {
         let mut log = self.log();
         log.waiting += 1;
@@ -209,32 +204,32 @@ impl Partition {
     }
 }
 
-/// Whether `records` are one or more whole batches whose CRC is right.
+/// Checks that `records` are one or more whole batches with valid CRCs.
 fn check(records: &[u8]) -> Result<(), AppendError> {
     let mut rest = records;
     while {
-        if rest.len() < HEADER || rest[MAGIC] != 2 || number(rest, 8) < 0 || number(rest, LAST_OFFSET_DELTA) < 0 {
+        if rest.len() < HEADER || rest[MAGIC] != 2 || read_i32(rest, 8) < 0 || read_i32(rest, LAST_OFFSET_DELTA) < 0 {
             return Err(AppendError::Corrupt);
         }
         let size = size(rest);
         if !(HEADER..=rest.len()).contains(&size) {
             return Err(AppendError::Corrupt);
         }
-        let (batch, behind) = rest.split_at(size);
+        let (batch, tail) = rest.split_at(size);
         if crc32c::crc32c(&batch[CRC + 4..]).to_be_bytes() != batch[CRC..CRC + 4] {
             return Err(AppendError::Corrupt);
         }
-        rest = behind;
+        rest = tail;
         !rest.is_empty()
     } {}
     Ok(())
 }
 
-/// The bytes of a batch, from its header.
+/// Returns a batch's total size from its header.
 fn size(batch: &[u8]) -> usize {
-    LENGTH_END + usize::try_from(number(batch, 8)).expect("checked not to be negative")
+    LENGTH_END + usize::try_from(read_i32(batch, 8)).expect("checked not to be negative")
 }
 
-fn number(batch: &[u8], at: usize) -> i32 {
+fn read_i32(batch: &[u8], at: usize) -> i32 {
     i32::from_be_bytes(batch[at..at + 4].try_into().expect("four bytes"))
 }

@@ -1,23 +1,21 @@
-//! Produce, versions 3 to 7. Any acks but 0 is answered as soon as the page cache, or the ring, has the batches.
+//! Produce v3-7. Unless `acks=0`, the response is sent as soon as the batches are in the page cache or the ring.
 
 use super::connection::Header;
 use super::partition::AppendError;
 use super::topics::Topics;
-use crate::wire::{Malformed, Put as _, Reader, begin_answer, end_frame};
+use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
-/// Kafka's code for a batch that is not what its CRC says.
 const CORRUPT_MESSAGE: i16 = 2;
-/// Kafka's code for a disk that does not take a write.
 const STORAGE_ERROR: i16 = 56;
 
-/// Appends what the request has and puts the answer into `out`.
+/// Appends the request's batches and writes the response to `out`.
 pub(super) fn produce(
     header: Header,
     mut request: Reader<'_>,
     topics: &Topics,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
-    let begin = begin_answer(out, header.correlation);
+    let begin = begin_response(out, header.correlation);
     let _transactional_id = request.nullable_string()?;
     let acks = request.i16()?;
     let _timeout_ms = request.i32()?;
@@ -49,7 +47,7 @@ pub(super) fn produce(
     Ok(())
 }
 
-/// The error code and the base offset.
+/// Returns the error code and the base offset.
 fn append(topics: &Topics, topic: &[u8], index: i32, records: &mut [u8]) -> (i16, i64) {
     let partition = match topics.partition(topic, index) {
         Ok(partition) => partition,

@@ -1,4 +1,4 @@
-//! Topics by name. They are made when they are first named, whoever names them, and so are their partitions.
+//! Topics by name. Topics and partitions are created on first use by any request.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,24 +10,21 @@ use std::sync::{Arc, PoisonError, RwLock};
 use super::partition::Partition;
 use super::ring::Ring;
 
-/// A topic's partitions are numbered below this.
 const MAX_PARTITIONS: usize = 100_000;
-/// A topic's name has at most so many bytes, as Kafka's.
+/// Maximum length of a topic name, as in Kafka.
 const MAX_NAME: usize = 249;
 
-/// Why a partition cannot be had; each is one of Kafka's error codes.
+/// A topic or partition error. Each maps to a Kafka error code.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TopicError {
-    /// The name would not do as a file's.
+    /// The name is not a legal topic and file name.
     #[error("a topic's name is of 1 to 249 letters, digits, '.', '_' and '-'")]
     InvalidName,
-    /// There is one already.
     #[error("there is a topic of this name")]
     Exists,
-    /// There is none, or the partition's number cannot be.
+    /// The topic does not exist, or the partition index is out of range.
     #[error("there is no such topic or partition")]
     Unknown,
-    /// The file cannot be made.
     #[error("a partition's file cannot be made: {0}")]
     Io(#[from] io::Error),
 }
@@ -46,7 +43,6 @@ impl TopicError {
 
 type Partitions = Vec<Option<Arc<Partition>>>;
 
-/// All topics.
 #[derive(Debug)]
 pub(super) struct Topics {
     /// If present, batches go here instead of the partitions' files.
@@ -57,7 +53,7 @@ pub(super) struct Topics {
 }
 
 impl Topics {
-    /// None yet; partitions' files will be in `directory`.
+    /// Partition files will be created in `directory`.
     pub(super) fn new(directory: PathBuf, ring: Option<Ring>) -> Self {
         Self {
             ring,
@@ -67,12 +63,11 @@ impl Topics {
         }
     }
 
-    /// A producer id that nobody has.
     pub(super) fn next_producer_id(&self) -> i64 {
         self.next_producer_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A partition; it and its topic are made if they are missing.
+    /// Returns a partition, creating it and its topic if necessary.
     pub(super) fn partition(&self, topic: &[u8], index: i32) -> Result<Arc<Partition>, TopicError> {
         let index = usize::try_from(index)
             .ok()
@@ -101,7 +96,7 @@ impl Topics {
         Ok(partition)
     }
 
-    /// Makes a topic of so many partitions; their files come with their first use.
+    /// Creates a topic. Each partition's file is created on first use.
     pub(super) fn create(&self, topic: &[u8], partitions: i32) -> Result<(), TopicError> {
         self.path(topic, 0)?;
         let count = usize::try_from(partitions.max(1)).unwrap_or(1).min(MAX_PARTITIONS);
@@ -113,11 +108,11 @@ impl Topics {
         Ok(())
     }
 
-    /// Forgets a topic and removes its files; who has a partition in hand keeps it until then.
+    /// Deletes a topic and its files. Requests that already hold a partition can still use it.
     pub(super) fn delete(&self, topic: &[u8]) -> Result<(), TopicError> {
         let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
         let partitions = topics.remove(topic).ok_or(TopicError::Unknown)?;
-        // Before the lock is given back, or a new topic of the same name would lose its files.
+        // Remove the files under the lock, or a new topic with the same name could lose its files.
         for (index, _) in partitions
             .iter()
             .enumerate()
@@ -129,8 +124,8 @@ impl Topics {
         Ok(())
     }
 
-    /// How many partitions a topic has; it is made with one if it is missing.
-    pub(super) fn partitions_of(&self, topic: &[u8]) -> Result<usize, TopicError> {
+    /// Returns a topic's partition count. A missing topic is created with one partition.
+    pub(super) fn partition_count(&self, topic: &[u8]) -> Result<usize, TopicError> {
         let known = self
             .topics
             .read()
@@ -146,7 +141,6 @@ impl Topics {
         }
     }
 
-    /// The names of all.
     pub(super) fn names(&self) -> Vec<Box<[u8]>> {
         self.topics
             .read()

@@ -1,4 +1,4 @@
-//! A partition gets one more replica, beside a load that is measured before that and while the replica catches up.
+//! Adds a replica to a partition, and measures a produce load before and while the replica catches up.
 
 use std::time::{Duration, Instant};
 
@@ -20,13 +20,13 @@ pub(crate) struct Options {
     live: ProduceOptions,
 }
 
-/// What was copied, and how the load fared.
+/// The new replica's catch-up time and its effect on the produce load.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     copied_records: i64,
-    /// From the request for the replica until it was in sync.
+    /// Time from the reassignment until the replica was in sync.
     copy_seconds: f64,
-    /// The load before that.
+    /// Produce latency before the reassignment.
     alone: Percentiles,
     #[serde(flatten)]
     meanwhile: measure::Report,
@@ -34,7 +34,7 @@ pub(super) struct Report {
 
 impl Options {
     pub(super) fn run(&self) -> Result<Report, Problem> {
-        let layout = Layout::once_whole(&mut Admin::connect(&self.live.target.server)?, &self.grown, 1)?;
+        let layout = Layout::await_in_sync(&mut Admin::connect(&self.live.target.server)?, &self.grown, 1)?;
         let old = &layout.partitions[&0].replicas;
         let new = layout.brokers.keys().find(|id| !old.contains(id));
         let new = *new.ok_or(Problem::Unexpected("each broker has a replica already"))?;
@@ -49,7 +49,7 @@ impl Options {
             std::thread::sleep(Duration::from_secs_f64(load.span.warm_seconds));
             let began = Instant::now();
             leader.reassign(&self.grown, 0, &[old.as_slice(), &[new]].concat())?;
-            Layout::once(&mut leader, &self.grown, "the new replica does not catch up", |now| {
+            Layout::wait_until(&mut leader, &self.grown, "the new replica does not catch up", |now| {
                 now.partitions.get(&0).is_some_and(|it| it.in_sync.contains(&new))
             })?;
             Ok::<_, Problem>(began.elapsed().as_secs_f64())

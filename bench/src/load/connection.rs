@@ -5,46 +5,46 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::time::Instant;
 
 use super::Problem;
-use super::dialogue::{Asked, Dialogue, Heard, Latencies};
+use super::dialogue::{Latencies, Outcome, Request, Workload};
 use super::stream::{Stream, Tls};
 
-/// Bytes of a frame's size.
+/// Length of a frame's size prefix.
 const SIZE: usize = 4;
 
-/// What to make of an answer.
-pub(super) type OnAnswer<'a> = dyn FnMut(Heard) + 'a;
+/// Called for each complete response.
+pub(super) type OnResponse<'a> = dyn FnMut(Outcome) + 'a;
 
-/// One connection, its dialogue, and what is under way.
+/// A connection with its workload and in-flight requests.
 pub(super) struct Connection {
     pub(super) stream: Stream,
-    dialogue: Box<dyn Dialogue>,
-    /// Asked when there is something to do at that time, not as fast as it goes.
+    workload: Box<dyn Workload>,
+    /// Whether requests follow a fixed schedule (open loop) instead of being sent as fast as possible.
     pub(super) is_paced: bool,
     max_in_flight: usize,
     correlation: i32,
-    /// When each request without an answer was due.
+    /// The scheduled send time of each in-flight request.
     due: VecDeque<Instant>,
-    outgoing: VecDeque<Asked>,
-    /// Bytes of the first of them that are written.
+    outgoing: VecDeque<Request>,
+    /// Bytes of the first outgoing request that are already written.
     written: usize,
     size: [u8; SIZE],
-    in_size: usize,
-    left: usize,
-    /// Whether the poll is told to wait for room in the socket, too.
-    pub(super) waits_for_room: bool,
+    size_filled: usize,
+    remaining: usize,
+    /// Whether the poller also waits for the socket to become writable.
+    pub(super) wants_write: bool,
 }
 
 impl Connection {
-    /// Connects. As fast as it goes, with at most `max_in_flight` requests without an answer.
+    /// Opens an unpaced connection with at most `max_in_flight` outstanding requests.
     pub(super) fn open(
         server: &str,
         tls: Option<&Tls>,
-        dialogue: Box<dyn Dialogue>,
+        workload: Box<dyn Workload>,
         max_in_flight: usize,
     ) -> Result<Self, Problem> {
         Ok(Connection {
             stream: Stream::connect(server, tls)?,
-            dialogue,
+            workload,
             is_paced: false,
             max_in_flight,
             correlation: 0,
@@ -52,32 +52,32 @@ impl Connection {
             outgoing: VecDeque::new(),
             written: 0,
             size: [0; SIZE],
-            in_size: 0,
-            left: 0,
-            waits_for_room: false,
+            size_filled: 0,
+            remaining: 0,
+            wants_write: false,
         })
     }
 
-    /// Asks only when it is told to.
+    /// Makes the connection send only on the pacer's schedule.
     pub(super) fn paced(mut self) -> Self {
         self.is_paced = true;
         self
     }
 
-    /// Whether one more request may be under way.
-    pub(super) fn has_room(&self) -> bool {
+    /// Whether the number of in-flight requests is below the limit.
+    pub(super) fn has_capacity(&self) -> bool {
         self.due.len() < self.max_in_flight
     }
 
-    /// Puts a request in the way that was due at that time.
-    pub(super) fn ask(&mut self, due: Instant) {
+    /// Queues a request that was scheduled for `due`.
+    pub(super) fn enqueue(&mut self, due: Instant) {
         self.correlation = self.correlation.wrapping_add(1);
-        let asked = self.dialogue.ask(self.correlation, due);
+        let request = self.workload.next_request(self.correlation, due);
         self.due.push_back(due);
-        self.outgoing.push_back(asked);
+        self.outgoing.push_back(request);
     }
 
-    /// Writes what the socket takes: a call for each request, as clients do.
+    /// Writes until the socket would block, with one system call per request, as real clients do.
     pub(super) fn write(&mut self) -> Result<(), Problem> {
         self.stream.send_unsent()?;
         while let Some(first) = self.outgoing.front() {
@@ -99,17 +99,17 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether there is something that the socket did not take yet.
+    /// Whether any bytes are waiting to be written.
     pub(super) fn has_outgoing(&self) -> bool {
         !self.outgoing.is_empty() || self.stream.has_unsent()
     }
 
-    /// Reads what is there, and tells of each answer.
+    /// Reads the available bytes, and calls `on_response` for each complete response.
     pub(super) fn read(
         &mut self,
         buffer: &mut [u8],
         mut latencies: Option<&mut Latencies>,
-        on_answer: &mut OnAnswer<'_>,
+        on_response: &mut OnResponse<'_>,
     ) -> Result<(), Problem> {
         loop {
             let read = match self.stream.read(buffer) {
@@ -119,44 +119,44 @@ impl Connection {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error.into()),
             };
-            self.pass_read(&buffer[..read], latencies.as_deref_mut(), on_answer)?;
+            self.process_bytes(&buffer[..read], latencies.as_deref_mut(), on_response)?;
             if read < buffer.len() {
                 return Ok(());
             }
         }
     }
 
-    fn pass_read(
+    fn process_bytes(
         &mut self,
         mut bytes: &[u8],
         mut latencies: Option<&mut Latencies>,
-        on_answer: &mut OnAnswer<'_>,
+        on_response: &mut OnResponse<'_>,
     ) -> Result<(), Problem> {
         let now = Instant::now();
         while !bytes.is_empty() {
-            if self.in_size < SIZE {
-                let taken = bytes.len().min(SIZE - self.in_size);
-                self.size[self.in_size..self.in_size + taken].copy_from_slice(&bytes[..taken]);
-                self.in_size += taken;
-                self.left = u32::from_be_bytes(self.size) as usize;
+            if self.size_filled < SIZE {
+                let taken = bytes.len().min(SIZE - self.size_filled);
+                self.size[self.size_filled..self.size_filled + taken].copy_from_slice(&bytes[..taken]);
+                self.size_filled += taken;
+                self.remaining = u32::from_be_bytes(self.size) as usize;
                 bytes = &bytes[taken..];
                 continue;
             }
-            let (heard, rest) = bytes.split_at(bytes.len().min(self.left));
-            self.left -= heard.len();
-            self.dialogue.hear(heard);
+            let (chunk, rest) = bytes.split_at(bytes.len().min(self.remaining));
+            self.remaining -= chunk.len();
+            self.workload.on_bytes(chunk);
             bytes = rest;
-            if self.left == 0 {
-                self.in_size = 0;
-                let unasked = Problem::Unexpected("an answer to nothing");
-                let due = self.due.pop_front().ok_or(unasked)?;
-                on_answer(self.dialogue.heard(due, now, latencies.as_deref_mut())?);
+            if self.remaining == 0 {
+                self.size_filled = 0;
+                let unexpected = Problem::Unexpected("an answer to nothing");
+                let due = self.due.pop_front().ok_or(unexpected)?;
+                on_response(self.workload.on_response(due, now, latencies.as_deref_mut())?);
             }
         }
         Ok(())
     }
 
-    /// An error that the socket has met.
+    /// Returns the socket's pending error, if any.
     pub(super) fn take_error(&self) -> io::Result<()> {
         self.stream.socket().take_error()?.map_or(Ok(()), Err)
     }

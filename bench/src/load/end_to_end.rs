@@ -1,4 +1,4 @@
-//! Records at a rate from a producer through the broker to a consumer, each timed from when it was due.
+//! End-to-end latency at a fixed rate, measured from each record's scheduled send time until it is consumed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,21 +9,21 @@ use storage::compression::Codec;
 use super::Problem;
 use super::admin::Admin;
 use super::connection::Connection;
-use super::dialogue::{Asked, Dialogue, Heard, Latencies};
-use super::fetch::{Appetite, Fetch, Sent};
+use super::dialogue::{Latencies, Outcome, Request, Workload};
+use super::fetch::{Fetch, FetchLimits, SendTimes};
 use super::measure::{Report, Span, measure};
 use super::plan::EndToEndLoad;
 use super::produce::{Batch, Produce};
 use super::steady::{Records, Target};
 
-/// Requests without an answer: so many that a slow answer delays none.
+/// High enough that a slow response never delays a request.
 const IN_FLIGHT: usize = 100_000;
-const FETCH: Appetite = Appetite {
+const FETCH: FetchLimits = FetchLimits {
     max_bytes: 1 << 20,
     max_wait_ms: 500,
 };
-/// Records whose time is remembered.
-const REMEMBERED: usize = 1 << 20;
+/// Number of records whose send time is kept.
+const RING_SLOTS: usize = 1 << 20;
 
 /// Of a load from producer to consumer. It uses one partition, the first.
 #[derive(Debug, clap::Args)]
@@ -57,19 +57,19 @@ impl Options {
 }
 
 impl EndToEndLoad {
-    /// Runs it to its end.
+    /// Runs the benchmark to completion.
     pub fn run(&self) -> Result<Report, Problem> {
         let (server, topic, (partition, first)) = (&self.server, &self.topic, self.partition);
-        let times = Arc::new(Times::new(first));
+        let times = Arc::new(SendTimeRing::new(first));
         let batch = Batch::new(self.record_bytes, 0, Codec::None)?;
-        let producer = Timed {
+        let producer = TimedProducer {
             produce: Produce::new(topic, [partition].into(), batch, self.acks, (0, 1))?,
             times: times.clone(),
             sent: 0,
         };
         let record_bytes = self.record_bytes as u64;
         let consumer = Fetch::new(topic, partition, first, None, FETCH, record_bytes)?;
-        let consumer = consumer.timed_by(Box::new(SharedTimes(times)));
+        let consumer = consumer.with_send_times(Box::new(SharedTimes(times)));
         let connections = vec![
             Connection::open(server, None, Box::new(producer), IN_FLIGHT)?.paced(),
             Connection::open(server, None, Box::new(consumer), 1)?,
@@ -78,63 +78,68 @@ impl EndToEndLoad {
     }
 }
 
-/// When each record was due, by its offset: a ring, written by the producer before it sends.
+/// A ring buffer of scheduled send times by offset. The producer writes each entry before it sends the record.
 #[derive(Debug)]
-struct Times {
+struct SendTimeRing {
     began: Instant,
     first: i64,
     nanos: Vec<AtomicU64>,
 }
 
-impl Times {
+impl SendTimeRing {
     fn new(first: i64) -> Self {
-        Times {
+        SendTimeRing {
             began: Instant::now(),
             first,
-            nanos: (0..REMEMBERED).map(|_| AtomicU64::new(0)).collect(),
+            nanos: (0..RING_SLOTS).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
-    fn place(&self, record: u64) -> &AtomicU64 {
+    fn slot(&self, record: u64) -> &AtomicU64 {
         &self.nanos[record as usize % self.nanos.len()]
     }
 }
 
 #[derive(Debug)]
-struct SharedTimes(Arc<Times>);
+struct SharedTimes(Arc<SendTimeRing>);
 
-impl Sent for SharedTimes {
+impl SendTimes for SharedTimes {
     fn due(&self, offset: i64) -> Option<Instant> {
         let record = u64::try_from(offset - self.0.first).ok()?;
-        let nanos = self.0.place(record).load(Ordering::Acquire);
+        let nanos = self.0.slot(record).load(Ordering::Acquire);
         Some(self.0.began + Duration::from_nanos(nanos))
     }
 }
 
-/// A producer of one record a request that notes when each was due. Its records are counted where they are consumed.
-struct Timed {
+/// Produces one record per request and notes its scheduled time. The consumer counts the records.
+struct TimedProducer {
     produce: Produce,
-    times: Arc<Times>,
+    times: Arc<SendTimeRing>,
     sent: u64,
 }
 
-impl Dialogue for Timed {
-    fn ask(&mut self, correlation: i32, due: Instant) -> Asked {
+impl Workload for TimedProducer {
+    fn next_request(&mut self, correlation: i32, due: Instant) -> Request {
         let nanos = due.saturating_duration_since(self.times.began).as_nanos() as u64;
-        self.times.place(self.sent).store(nanos, Ordering::Release);
+        self.times.slot(self.sent).store(nanos, Ordering::Release);
         self.sent += 1;
-        self.produce.ask(correlation, due)
+        self.produce.next_request(correlation, due)
     }
 
-    fn hear(&mut self, bytes: &[u8]) {
-        self.produce.hear(bytes);
+    fn on_bytes(&mut self, bytes: &[u8]) {
+        self.produce.on_bytes(bytes);
     }
 
-    fn heard(&mut self, due: Instant, now: Instant, latencies: Option<&mut Latencies>) -> Result<Heard, Problem> {
-        let heard = self.produce.heard(due, now, latencies)?;
-        match heard.error {
-            // Offsets would no longer tell which record is which.
-            0 => Ok(Heard::default()),
+    fn on_response(
+        &mut self,
+        due: Instant,
+        now: Instant,
+        latencies: Option<&mut Latencies>,
+    ) -> Result<Outcome, Problem> {
+        let outcome = self.produce.on_response(due, now, latencies)?;
+        match outcome.error {
+            // An error is fatal, because offsets would no longer match the send times.
+            0 => Ok(Outcome::default()),
             code => Err(Problem::Refused("a record".into(), code)),
         }
     }

@@ -1,7 +1,7 @@
-//! Connections on a few threads: each waits for its sockets, reads, asks again, and keeps times.
+//! The event loop of a load thread: polls its sockets, reads responses, sends requests and records latencies.
 //!
-//! A load warms up, is measured, and stops; what is counted was answered while it was measured. In an open loop requests
-//! are due at fixed times, whatever the answers do, and their time counts from when they were due.
+//! A run has a warm-up and a measurement phase; only responses received in the latter count. In an open loop, requests
+//! are scheduled at fixed times regardless of responses, and latency is measured from the scheduled time.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
@@ -11,17 +11,17 @@ use rustix::time::Timespec;
 
 use super::Problem;
 use super::connection::Connection;
-use super::dialogue::{Heard, Latencies};
+use super::dialogue::{Latencies, Outcome};
 use super::poller::Poller;
 
-/// Bytes that one read takes: stays in the processor's cache.
-const READ: usize = 256 << 10;
-/// The longest wait, so that a thread sees when it is to end.
-pub(super) const WAIT: Duration = Duration::from_millis(20);
-/// Requests that are due and cannot be sent; more, and the rate is far beyond what the broker does.
-const MAX_BEHIND: usize = 10_000_000;
+/// Small enough to stay in the CPU cache.
+const READ_BUFFER_BYTES: usize = 256 << 10;
+/// Maximum poll timeout, so that a thread notices the end of the run.
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_millis(20);
+/// Maximum number of overdue requests. Beyond it, the rate is far too high for the broker and the run fails.
+const MAX_OVERDUE: usize = 10_000_000;
 
-/// What all threads count together.
+/// Counters and flags shared by all load threads.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) requests: AtomicU64,
@@ -35,14 +35,14 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    fn count(&self, heard: Heard) {
-        if heard.error != 0 {
-            self.error_code.store(heard.error, Ordering::Relaxed);
+    fn count(&self, outcome: Outcome) {
+        if outcome.error != 0 {
+            self.error_code.store(outcome.error, Ordering::Relaxed);
             self.errors.fetch_add(1, Ordering::Relaxed);
         }
         self.requests.fetch_add(1, Ordering::Relaxed);
-        self.records.fetch_add(heard.records, Ordering::Relaxed);
-        self.payload_bytes.fetch_add(heard.payload_bytes, Ordering::Relaxed);
+        self.records.fetch_add(outcome.records, Ordering::Relaxed);
+        self.payload_bytes.fetch_add(outcome.payload_bytes, Ordering::Relaxed);
     }
 }
 
@@ -53,17 +53,17 @@ pub(super) struct Ready {
     pub(super) is_broken: bool,
 }
 
-/// When requests are due.
+/// Schedules requests at a fixed rate.
 #[derive(Debug)]
-struct Pace {
+struct Pacer {
     next: Instant,
-    every: Duration,
-    behind: VecDeque<Instant>,
-    /// The connection whose turn it is.
-    turn: usize,
+    interval: Duration,
+    overdue: VecDeque<Instant>,
+    /// The next connection in the round robin.
+    cursor: usize,
 }
 
-/// One thread's connections, `rate` requests per second on those of them that are paced.
+/// Runs one thread's connections, with `rate` requests per second across the paced ones.
 pub(super) fn drive(
     mut connections: Vec<Connection>,
     rate: Option<f64>,
@@ -73,20 +73,20 @@ pub(super) fn drive(
     let paced: Vec<usize> = (0..connections.len())
         .filter(|index| connections[*index].is_paced)
         .collect();
-    let mut pace = rate.filter(|_| !paced.is_empty()).map(Pace::new);
+    let mut pacer = rate.filter(|_| !paced.is_empty()).map(Pacer::new);
     let mut latencies = Latencies::new();
-    let mut buffer = vec![0; READ];
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
     let mut events = Vec::new();
     for (index, connection) in connections.iter_mut().enumerate() {
-        go_on(&poll, index, connection)?;
+        fill_and_write(&poll, index, connection)?;
     }
     while !counts.is_over.load(Ordering::Relaxed) {
-        if let Some(pace) = &mut pace {
-            pace.fall_due()?;
-            pace.ask(&poll, &paced, &mut connections)?;
+        if let Some(pacer) = &mut pacer {
+            pacer.queue_overdue()?;
+            pacer.send_overdue(&poll, &paced, &mut connections)?;
         }
         events.clear();
-        match poll.wait(&connections, pace.as_ref().map(|pace| pace.next), &mut events) {
+        match poll.wait(&connections, pacer.as_ref().map(|pacer| pacer.next), &mut events) {
             Ok(()) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
@@ -94,16 +94,16 @@ pub(super) fn drive(
         for event in &events {
             let connection = &mut connections[event.index];
             if event.is_readable {
-                connection.read(&mut buffer, is_measuring.then_some(&mut latencies), &mut |heard| {
+                connection.read(&mut buffer, is_measuring.then_some(&mut latencies), &mut |outcome| {
                     if is_measuring {
-                        counts.count(heard);
+                        counts.count(outcome);
                     }
                 })?;
             } else if event.is_broken {
                 connection.take_error()?;
                 return Err(Problem::Closed);
             }
-            go_on(&poll, event.index, connection)?;
+            fill_and_write(&poll, event.index, connection)?;
         }
     }
     Ok(latencies)
@@ -116,64 +116,64 @@ pub(super) fn timespec(time: Duration) -> Timespec {
     }
 }
 
-impl Pace {
+impl Pacer {
     fn new(rate: f64) -> Self {
-        Pace {
+        Pacer {
             next: Instant::now(),
-            every: Duration::from_secs_f64(1.0 / rate),
-            behind: VecDeque::new(),
-            turn: 0,
+            interval: Duration::from_secs_f64(1.0 / rate),
+            overdue: VecDeque::new(),
+            cursor: 0,
         }
     }
 
-    fn fall_due(&mut self) -> Result<(), Problem> {
+    fn queue_overdue(&mut self) -> Result<(), Problem> {
         let now = Instant::now();
         while self.next <= now {
-            self.behind.push_back(self.next);
-            self.next += self.every;
+            self.overdue.push_back(self.next);
+            self.next += self.interval;
         }
-        match self.behind.len() > MAX_BEHIND {
+        match self.overdue.len() > MAX_OVERDUE {
             true => Err(Problem::Unexpected("the broker is far behind the rate")),
             false => Ok(()),
         }
     }
 
-    /// Sends what is due where there is room.
-    fn ask(&mut self, poll: &Poller, paced: &[usize], connections: &mut [Connection]) -> Result<(), Problem> {
+    /// Sends overdue requests on connections that are below their in-flight limit.
+    fn send_overdue(&mut self, poll: &Poller, paced: &[usize], connections: &mut [Connection]) -> Result<(), Problem> {
         let mut full = 0;
-        while !self.behind.is_empty() && full < paced.len() {
-            let index = paced[self.turn];
-            self.turn = (self.turn + 1) % paced.len();
+        while !self.overdue.is_empty() && full < paced.len() {
+            let index = paced[self.cursor];
+            self.cursor = (self.cursor + 1) % paced.len();
             let connection = &mut connections[index];
-            if !connection.has_room() {
+            if !connection.has_capacity() {
                 full += 1;
                 continue;
             }
             full = 0;
-            let due = self.behind.pop_front().unwrap_or(self.next);
-            connection.ask(due);
+            let due = self.overdue.pop_front().unwrap_or(self.next);
+            connection.enqueue(due);
             connection.write()?;
-            wait_for_what_matters(poll, index, connection)?;
+            update_interest(poll, index, connection)?;
         }
         Ok(())
     }
 }
 
-/// Asks as much as may be in flight, and writes.
-fn go_on(poll: &Poller, index: usize, connection: &mut Connection) -> Result<(), Problem> {
+/// Fills an unpaced connection up to its in-flight limit, and writes pending requests.
+fn fill_and_write(poll: &Poller, index: usize, connection: &mut Connection) -> Result<(), Problem> {
     if !connection.is_paced {
-        while connection.has_room() {
-            connection.ask(Instant::now());
+        while connection.has_capacity() {
+            connection.enqueue(Instant::now());
         }
     }
     connection.write()?;
-    wait_for_what_matters(poll, index, connection)
+    update_interest(poll, index, connection)
 }
 
-fn wait_for_what_matters(poll: &Poller, index: usize, connection: &mut Connection) -> Result<(), Problem> {
+fn update_interest(poll: &Poller, index: usize, connection: &mut Connection) -> Result<(), Problem> {
     let waits = connection.has_outgoing();
-    if waits != connection.waits_for_room {
-        connection.waits_for_room = waits;
+    if waits != connection.wants_write {
+        connection.wants_write = waits;
         poll.update(index, connection)?;
     }
     Ok(())

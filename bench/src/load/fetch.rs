@@ -1,51 +1,50 @@
-//! Fetch requests, one at a time a connection, and a walk over the batches of the answers as they stream in.
+//! The fetch workload: one request at a time per connection, with batch headers parsed as the response streams in.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use super::Problem;
-use super::dialogue::{Asked, Dialogue, Heard, Latencies, micros};
+use super::dialogue::{Latencies, Outcome, Request, Workload, micros};
 use super::request::{begin_request, set_correlation, set_i64};
 use crate::wire::{Malformed, Put as _, Reader, end_frame};
 
 pub(super) const FETCH: (i16, i16) = (1, 11);
-/// Bytes of an answer's fields that are kept for a look: one topic, one partition, no aborted transactions.
-const FIELDS: usize = 256;
-/// Of a batch: base offset, length, and, behind epoch, magic, CRC and attributes, the delta of its last offset.
+/// Bytes buffered to parse a response's fields: enough for one partition without aborted transactions.
+const MAX_FIELDS_LEN: usize = 256;
+/// Length of a batch header up to and including `lastOffsetDelta`.
 const BATCH_HEAD: usize = 27;
-/// Bytes of a batch that its length does not count.
-const BATCH_LENGTH_FROM: u64 = 12;
+/// Leading bytes of a batch that its length field does not count.
+const LOG_OVERHEAD: u64 = 12;
 
-/// The walk over a stream of batches: remembers the last offset that was complete.
+/// Scans a stream of batches and tracks where the last complete one ends.
 #[derive(Debug, Default)]
-pub(super) struct Walk {
+pub(super) struct BatchScanner {
     head: [u8; BATCH_HEAD],
-    in_head: usize,
-    /// Bytes of the batch that are still to come, and the offset after it.
+    head_len: usize,
+    /// Remaining bytes of the current batch. `next` is the offset after that batch.
     left: u64,
     next: i64,
-    /// The offset after the last batch that ended, if one did.
-    pub(super) ended: Option<i64>,
+    /// The offset after the last complete batch, if any.
+    pub(super) end_offset: Option<i64>,
 }
 
-impl Walk {
-    /// More bytes of the stream.
-    pub(super) fn pass(&mut self, mut bytes: &[u8]) {
+impl BatchScanner {
+    pub(super) fn feed(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             if self.left > 0 {
-                let passed = self.left.min(bytes.len() as u64);
-                self.left -= passed;
-                bytes = &bytes[passed as usize..];
+                let skipped = self.left.min(bytes.len() as u64);
+                self.left -= skipped;
+                bytes = &bytes[skipped as usize..];
                 if self.left == 0 {
-                    self.ended = Some(self.next);
+                    self.end_offset = Some(self.next);
                 }
                 continue;
             }
-            let taken = bytes.len().min(BATCH_HEAD - self.in_head);
-            self.head[self.in_head..self.in_head + taken].copy_from_slice(&bytes[..taken]);
-            self.in_head += taken;
+            let taken = bytes.len().min(BATCH_HEAD - self.head_len);
+            self.head[self.head_len..self.head_len + taken].copy_from_slice(&bytes[..taken]);
+            self.head_len += taken;
             bytes = &bytes[taken..];
-            if self.in_head == BATCH_HEAD {
+            if self.head_len == BATCH_HEAD {
                 self.begin_batch();
             }
         }
@@ -54,62 +53,59 @@ impl Walk {
     fn begin_batch(&mut self) {
         let number = |from: usize| i32::from_be_bytes([0, 1, 2, 3].map(|i| self.head[from + i]));
         let base = (i64::from(number(0)) << 32) | i64::from(number(4) as u32);
-        let size = u64::from(number(8).max(0) as u32) + BATCH_LENGTH_FROM;
+        let size = u64::from(number(8).max(0) as u32) + LOG_OVERHEAD;
         self.next = base + i64::from(number(BATCH_HEAD - 4)) + 1;
         self.left = size.saturating_sub(BATCH_HEAD as u64).max(1);
-        self.in_head = 0;
+        self.head_len = 0;
     }
 }
 
-/// How much, and how long a broker may wait for it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Appetite {
-    /// Bytes in one answer, at most.
+pub(super) struct FetchLimits {
     pub(super) max_bytes: i32,
-    /// How long to wait for the first of them, in milliseconds.
     pub(super) max_wait_ms: i32,
 }
 
-/// When a record was due to be sent, by its offset.
-pub(super) trait Sent: Send {
-    /// `None`: it was not one of those that count.
+/// Looks up a record's scheduled send time by its offset.
+pub(super) trait SendTimes: Send {
+    /// Returns `None` for a record that this run did not produce.
     fn due(&self, offset: i64) -> Option<Instant>;
 }
 
 /// One connection that reads one partition.
 pub(super) struct Fetch {
     fields: Vec<u8>,
-    offset_place: usize,
-    nothing: Arc<[u8]>,
+    offset_pos: usize,
+    empty_payload: Arc<[u8]>,
     offset: i64,
-    /// Where to begin again from the start; none follows the end for ever.
+    /// The offset at which to restart from 0. `None` tails the log.
     end: Option<i64>,
-    /// Payload of a record, to count by.
+    /// The assumed size of a record's value, for counting payload bytes.
     record_bytes: u64,
-    sent: Option<Box<dyn Sent>>,
-    answer: Vec<u8>,
-    /// How many of its bytes are fields; known as soon as they are all there.
+    send_times: Option<Box<dyn SendTimes>>,
+    response: Vec<u8>,
+    /// Length of the response's fields before the batches, once they have all arrived.
     fields_end: Option<usize>,
-    walk: Walk,
+    scanner: BatchScanner,
 }
 
 impl Fetch {
-    /// Reads a partition from `offset` on; at `end` from the start again.
+    /// Reads a partition from `offset`, and restarts from 0 at `end`.
     pub(super) fn new(
         topic: &str,
         partition: i32,
         offset: i64,
         end: Option<i64>,
-        appetite: Appetite,
+        limits: FetchLimits,
         record_bytes: u64,
     ) -> Result<Self, Problem> {
         let mut fields = begin_request(FETCH);
-        // Replica, wait, least and most bytes, isolation, no session, the topic.
+        // Replica id, max wait, min and max bytes, isolation level, no session, then the topic.
         fields
             .i32(-1)
-            .i32(appetite.max_wait_ms)
+            .i32(limits.max_wait_ms)
             .i32(1)
-            .i32(appetite.max_bytes)
+            .i32(limits.max_bytes)
             .i8(0);
         fields
             .i32(0)
@@ -119,35 +115,35 @@ impl Fetch {
             .count(1)
             .i32(partition)
             .i32(-1);
-        let offset_place = fields.len();
-        // Offset, log start, most bytes of the partition; nothing to forget, no rack.
-        fields.i64(0).i64(-1).i32(appetite.max_bytes).count(0).string(b"");
+        let offset_pos = fields.len();
+        // Fetch offset, log start offset, partition max bytes, no forgotten topics, no rack.
+        fields.i64(0).i64(-1).i32(limits.max_bytes).count(0).string(b"");
         end_frame(&mut fields, 0, 0);
-        Asked::fits(&fields)?;
+        Request::check_head_len(&fields)?;
         Ok(Fetch {
             fields,
-            offset_place,
-            nothing: Arc::new([]),
+            offset_pos,
+            empty_payload: Arc::new([]),
             offset,
             end,
             record_bytes,
-            sent: None,
-            answer: Vec::with_capacity(FIELDS),
+            send_times: None,
+            response: Vec::with_capacity(MAX_FIELDS_LEN),
             fields_end: None,
-            walk: Walk::default(),
+            scanner: BatchScanner::default(),
         })
     }
 
-    /// Tells how long each record took that was sent meanwhile.
-    pub(super) fn timed_by(mut self, sent: Box<dyn Sent>) -> Self {
-        self.sent = Some(sent);
+    /// Also records each record's end-to-end latency.
+    pub(super) fn with_send_times(mut self, send_times: Box<dyn SendTimes>) -> Self {
+        self.send_times = Some(send_times);
         self
     }
 
-    /// Error code of the answer's fields, and where they end.
-    fn fields_of(answer: &mut [u8]) -> Result<(i16, usize), Malformed> {
-        let length = answer.len();
-        let mut fields = Reader::new(answer);
+    /// Parses the response's fields before the batches. Returns the error code and their length.
+    fn parse_fields(response: &mut [u8]) -> Result<(i16, usize), Malformed> {
+        let length = response.len();
+        let mut fields = Reader::new(response);
         let (_correlation, _throttle, error, _session) = (fields.i32()?, fields.i32()?, fields.i16()?, fields.i32()?);
         let topics = fields.i32()?;
         if error != 0 || topics == 0 {
@@ -160,26 +156,26 @@ impl Fetch {
             let (_producer, _first) = (fields.i64()?, fields.i64()?);
         }
         let (_preferred, _records) = (fields.i32()?, fields.i32()?);
-        Ok((error, length - fields.left()))
+        Ok((error, length - fields.remaining()))
     }
 }
 
-impl Dialogue for Fetch {
-    fn ask(&mut self, correlation: i32, _due: Instant) -> Asked {
+impl Workload for Fetch {
+    fn next_request(&mut self, correlation: i32, _due: Instant) -> Request {
         set_correlation(&mut self.fields, correlation);
-        set_i64(&mut self.fields, self.offset_place, self.offset);
-        self.walk = Walk::default();
-        self.answer.clear();
+        set_i64(&mut self.fields, self.offset_pos, self.offset);
+        self.scanner = BatchScanner::default();
+        self.response.clear();
         self.fields_end = None;
-        Asked::new(&self.fields, self.nothing.clone())
+        Request::new(&self.fields, self.empty_payload.clone())
     }
 
-    fn hear(&mut self, mut bytes: &[u8]) {
+    fn on_bytes(&mut self, mut bytes: &[u8]) {
         if self.fields_end.is_none() {
-            let before = self.answer.len();
-            let taken = bytes.len().min(FIELDS - before);
-            self.answer.extend(&bytes[..taken]);
-            match Self::fields_of(&mut self.answer) {
+            let before = self.response.len();
+            let taken = bytes.len().min(MAX_FIELDS_LEN - before);
+            self.response.extend(&bytes[..taken]);
+            match Self::parse_fields(&mut self.response) {
                 Ok((_, end)) => {
                     self.fields_end = Some(end);
                     bytes = &bytes[end - before..];
@@ -187,21 +183,26 @@ impl Dialogue for Fetch {
                 Err(_) => return,
             }
         }
-        self.walk.pass(bytes);
+        self.scanner.feed(bytes);
     }
 
-    fn heard(&mut self, due: Instant, now: Instant, latencies: Option<&mut Latencies>) -> Result<Heard, Problem> {
-        let (error, _) = Self::fields_of(&mut self.answer)?;
-        let next = self.walk.ended.unwrap_or(self.offset);
+    fn on_response(
+        &mut self,
+        due: Instant,
+        now: Instant,
+        latencies: Option<&mut Latencies>,
+    ) -> Result<Outcome, Problem> {
+        let (error, _) = Self::parse_fields(&mut self.response)?;
+        let next = self.scanner.end_offset.unwrap_or(self.offset);
         let from = std::mem::replace(&mut self.offset, next);
-        // The first batch may begin before the offset that was asked for.
+        // Count from the fetch offset, because the first batch may start before it.
         let records = (next - from).max(0) as u64;
         if let Some(latencies) = latencies {
-            latencies.answer.saturating_record(micros(due, now));
+            latencies.request.saturating_record(micros(due, now));
             for due in self
-                .sent
+                .send_times
                 .iter()
-                .flat_map(|sent| (from..next).map_while(|offset| sent.due(offset)))
+                .flat_map(|send_times| (from..next).map_while(|offset| send_times.due(offset)))
             {
                 latencies.end_to_end.saturating_record(micros(due, now));
             }
@@ -209,7 +210,7 @@ impl Dialogue for Fetch {
         if self.end.is_some_and(|end| self.offset >= end) {
             self.offset = 0;
         }
-        Ok(Heard {
+        Ok(Outcome {
             records,
             payload_bytes: records * self.record_bytes,
             error,
@@ -231,15 +232,15 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_followed_however_the_bytes_arrive() {
+    fn scanner_handles_any_chunk_size() {
         let mut stream = batch(5, 9, 100);
         stream.extend(batch(15, 0, 61));
-        stream.extend(&batch(16, 3, 80)[..50]); // cut short by the limit
+        stream.extend(&batch(16, 3, 80)[..50]); // truncated by max_bytes
         for piece in [1, 2, 7, 27, 60, 1000] {
-            let mut walk = Walk::default();
-            stream.chunks(piece).for_each(|bytes| walk.pass(bytes));
-            assert_eq!(walk.ended, Some(16), "in pieces of {piece}");
+            let mut scanner = BatchScanner::default();
+            stream.chunks(piece).for_each(|bytes| scanner.feed(bytes));
+            assert_eq!(scanner.end_offset, Some(16), "in pieces of {piece}");
         }
-        assert_eq!(Walk::default().ended, None);
+        assert_eq!(BatchScanner::default().end_offset, None);
     }
 }

@@ -1,4 +1,4 @@
-//! Connections on which nothing happens.
+//! Measures the cost of idle connections.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ pub(crate) struct Options {
     pid: u32,
 }
 
-/// What they cost.
+/// The broker's memory and CPU usage with the idle connections.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     connections: usize,
@@ -38,8 +38,8 @@ pub(super) struct Report {
 
 impl Options {
     pub(super) fn run(&self) -> Result<Report, Problem> {
-        /// For what a broker still does after the last answer.
-        const SETTLE: Duration = Duration::from_secs(1);
+        /// Time for the broker to finish its work after the last response.
+        const SETTLE_TIME: Duration = Duration::from_secs(1);
         let broker = Process::new(self.pid);
         let rss_anon_before = broker.rss_anon()?;
         let began = Instant::now();
@@ -51,7 +51,7 @@ impl Options {
         let held: Result<Vec<Admin>, Problem> = (0..self.connections).map(open).collect();
         let held = held?;
         let open_seconds = began.elapsed().as_secs_f64();
-        std::thread::sleep(SETTLE);
+        std::thread::sleep(SETTLE_TIME);
         let before = broker.cpu()?;
         std::thread::sleep(Duration::from_secs_f64(self.seconds));
         let used = broker.cpu()?.since(before);

@@ -12,7 +12,7 @@ use storage::record_batch::BatchBuilder;
 use super::Problem;
 use super::admin::Admin;
 use super::connection::Connection;
-use super::dialogue::{Asked, Dialogue, Heard, Latencies, micros};
+use super::dialogue::{Latencies, Outcome, Request, Workload, micros};
 use super::fetch::FETCH;
 use super::measure::{Report, Span, measure};
 use super::produce::{PRODUCE, TIMEOUT_MS};
@@ -93,7 +93,7 @@ impl Options {
     }
 }
 
-/// Its records are counted when they are consumed.
+/// A keyed producer. The consumers count its records.
 struct Producer {
     target: Target,
     began: Instant,
@@ -103,8 +103,8 @@ struct Producer {
     response: Vec<u8>,
 }
 
-impl Dialogue for Producer {
-    fn ask(&mut self, correlation: i32, due: Instant) -> Asked {
+impl Workload for Producer {
+    fn next_request(&mut self, correlation: i32, due: Instant) -> Request {
         *self.value.last_chunk_mut().expect("a value has at least 8 bytes") =
             (due.saturating_duration_since(self.began).as_nanos() as u64).to_be_bytes();
         let timestamp = SystemTime::now()
@@ -134,11 +134,16 @@ impl Dialogue for Producer {
         finish(request, correlation)
     }
 
-    fn hear(&mut self, bytes: &[u8]) {
+    fn on_bytes(&mut self, bytes: &[u8]) {
         self.response.extend(bytes);
     }
 
-    fn heard(&mut self, due: Instant, now: Instant, latencies: Option<&mut Latencies>) -> Result<Heard, Problem> {
+    fn on_response(
+        &mut self,
+        due: Instant,
+        now: Instant,
+        latencies: Option<&mut Latencies>,
+    ) -> Result<Outcome, Problem> {
         let mut response = Reader::new(&mut self.response);
         let (_correlation, _topics, _topic) = (response.i32()?, response.i32()?, response.string()?);
         for _ in 0..response.array()? {
@@ -148,9 +153,9 @@ impl Dialogue for Producer {
         }
         self.response.clear();
         if let Some(latencies) = latencies {
-            latencies.answer.saturating_record(micros(due, now));
+            latencies.request.saturating_record(micros(due, now));
         }
-        Ok(Heard::default())
+        Ok(Outcome::default())
     }
 }
 
@@ -163,8 +168,8 @@ struct Consumer {
     response: Vec<u8>,
 }
 
-impl Dialogue for Consumer {
-    fn ask(&mut self, correlation: i32, _due: Instant) -> Asked {
+impl Workload for Consumer {
+    fn next_request(&mut self, correlation: i32, _due: Instant) -> Request {
         let mut request = begin_request(FETCH);
         // Replica, wait, minimum and maximum bytes, isolation level, no session.
         request.i32(-1).i32(FETCH_WAIT_MS).i32(1).i32(FETCH_BYTES);
@@ -180,11 +185,16 @@ impl Dialogue for Consumer {
         finish(request, correlation)
     }
 
-    fn hear(&mut self, bytes: &[u8]) {
+    fn on_bytes(&mut self, bytes: &[u8]) {
         self.response.extend(bytes);
     }
 
-    fn heard(&mut self, _due: Instant, now: Instant, mut latencies: Option<&mut Latencies>) -> Result<Heard, Problem> {
+    fn on_response(
+        &mut self,
+        _due: Instant,
+        now: Instant,
+        mut latencies: Option<&mut Latencies>,
+    ) -> Result<Outcome, Problem> {
         let mut response = Reader::new(&mut self.response);
         let (_correlation, _throttle) = (response.i32()?, response.i32()?);
         check("fetch", response.i16()?)?;
@@ -213,7 +223,7 @@ impl Dialogue for Consumer {
             }
         }
         self.response.clear();
-        Ok(Heard {
+        Ok(Outcome {
             records,
             payload_bytes: records * self.record_bytes,
             error: 0,
@@ -221,7 +231,7 @@ impl Dialogue for Consumer {
     }
 }
 
-/// All records of a batch were due at the same time, so the last one is enough.
+/// Returns a batch's record count and scheduled send time. All records share that time, so only the last is read.
 fn count_and_due(batch: &mut [u8]) -> Result<(u32, Duration), Malformed> {
     let mut batch = Reader::new(batch);
     batch.take(BEFORE_RECORD_COUNT)?;
@@ -230,10 +240,10 @@ fn count_and_due(batch: &mut [u8]) -> Result<(u32, Duration), Malformed> {
     Ok((count, Duration::from_nanos(u64::from_be_bytes(due))))
 }
 
-fn finish(mut request: Vec<u8>, correlation: i32) -> Asked {
+fn finish(mut request: Vec<u8>, correlation: i32) -> Request {
     set_correlation(&mut request, correlation);
     end_frame(&mut request, 0, 0);
-    Asked::new(&[], Arc::from(request))
+    Request::new(&[], Arc::from(request))
 }
 
 fn check(api: &str, code: i16) -> Result<(), Problem> {

@@ -1,80 +1,79 @@
-//! Where the partitions of a topic are, as a broker tells it.
+//! A topic's leaders and replicas, from a Metadata response.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Problem;
-use super::admin::{Admin, PATIENCE};
+use super::admin::{ADMIN_TIMEOUT, Admin};
 use super::plan::Leader;
 use super::request::begin_request;
 use crate::wire::{Malformed, Put as _, Reader};
 
-/// The first version in which asking for a topic need not create it.
+/// v4 is the first version that can disable topic auto-creation.
 const METADATA: (i16, i16) = (3, 4);
-/// Between two looks.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The brokers, and what each has of one topic.
+/// The brokers and one topic's partition assignment.
 #[derive(Debug)]
 pub(super) struct Layout {
-    /// Their addresses, by their ids.
+    /// Broker addresses by id.
     pub(super) brokers: BTreeMap<i32, String>,
-    /// None while the topic is unknown.
-    pub(super) partitions: BTreeMap<i32, Placed>,
+    /// Empty if the topic is unknown.
+    pub(super) partitions: BTreeMap<i32, PartitionInfo>,
 }
 
-/// The brokers of one partition.
+/// A partition's leader, replicas and ISR.
 #[derive(Debug)]
-pub(super) struct Placed {
-    /// −1: none.
+pub(super) struct PartitionInfo {
+    /// -1 if there is no leader.
     pub(super) leader: i32,
     pub(super) replicas: Vec<i32>,
     pub(super) in_sync: Vec<i32>,
 }
 
 impl Layout {
-    /// As it is now.
-    pub(super) fn ask(admin: &mut Admin, topic: &str) -> Result<Self, Problem> {
+    /// Sends one Metadata request.
+    pub(super) fn fetch(admin: &mut Admin, topic: &str) -> Result<Self, Problem> {
         let mut request = begin_request(METADATA);
         request.count(1).string(topic.as_bytes()).i8(0);
         Ok(Self::read(Reader::new(&mut admin.call(request)?))?)
     }
 
-    /// Once it is as wanted; `otherwise` is said where it never is.
-    pub(super) fn once(
+    /// Polls until `condition` holds. Fails with `timeout_error` otherwise.
+    pub(super) fn wait_until(
         admin: &mut Admin,
         topic: &str,
-        otherwise: &'static str,
-        is_wanted: impl Fn(&Layout) -> bool,
+        timeout_error: &'static str,
+        condition: impl Fn(&Layout) -> bool,
     ) -> Result<Self, Problem> {
         let began = Instant::now();
-        while began.elapsed() < PATIENCE {
-            let layout = Self::ask(admin, topic)?;
-            if is_wanted(&layout) {
+        while began.elapsed() < ADMIN_TIMEOUT {
+            let layout = Self::fetch(admin, topic)?;
+            if condition(&layout) {
                 return Ok(layout);
             }
-            // An answer about thousands of partitions keeps the broker from making them.
-            std::thread::sleep(PAUSE * (1 + layout.partitions.len() as u32 / 200));
+            // Poll large topics less often, because the responses slow down partition creation.
+            std::thread::sleep(POLL_INTERVAL * (1 + layout.partitions.len() as u32 / 200));
         }
-        Err(Problem::Unexpected(otherwise))
+        Err(Problem::Unexpected(timeout_error))
     }
 
-    /// Once so many partitions have a leader, and all their replicas in sync.
-    pub(super) fn once_whole(admin: &mut Admin, topic: &str, partitions: i32) -> Result<Self, Problem> {
-        Self::once(admin, topic, "the topic's replicas do not come in sync", |layout| {
-            let mut placed = layout.partitions.values();
-            layout.leaders(partitions).is_ok() && placed.all(|it| it.in_sync.len() == it.replicas.len())
+    /// Waits until partitions `0..partitions` have leaders and all replicas are in sync.
+    pub(super) fn await_in_sync(admin: &mut Admin, topic: &str, partitions: i32) -> Result<Self, Problem> {
+        Self::wait_until(admin, topic, "the topic's replicas do not come in sync", |layout| {
+            let mut info = layout.partitions.values();
+            layout.leaders(partitions).is_ok() && info.all(|it| it.in_sync.len() == it.replicas.len())
         })
     }
 
     /// The address of a partition's leader.
     pub(super) fn leader_of(&self, partition: i32) -> Result<&str, Problem> {
-        let placed = self.partitions.get(&partition);
-        let server = placed.and_then(|placed| self.brokers.get(&placed.leader));
+        let info = self.partitions.get(&partition);
+        let server = info.and_then(|info| self.brokers.get(&info.leader));
         Ok(server.ok_or(Problem::Unexpected("a partition has no leader"))?)
     }
 
-    /// Who leads the first so many partitions. Their ends are not known, and given as 0.
+    /// Groups partitions `0..partitions` by leader. Their end offsets are unknown and set to 0.
     pub(super) fn leaders(&self, partitions: i32) -> Result<Vec<Leader>, Problem> {
         let mut led: BTreeMap<&str, Vec<(i32, i64)>> = BTreeMap::new();
         for partition in 0..partitions {
@@ -87,27 +86,27 @@ impl Layout {
         Ok(leaders.collect())
     }
 
-    fn read(mut answer: Reader<'_>) -> Result<Self, Malformed> {
-        let (_correlation, _throttle) = (answer.i32()?, answer.i32()?);
+    fn read(mut reader: Reader<'_>) -> Result<Self, Malformed> {
+        let (_correlation, _throttle) = (reader.i32()?, reader.i32()?);
         let mut brokers = BTreeMap::new();
-        for _ in 0..answer.array()? {
+        for _ in 0..reader.array()? {
             let (id, host, port, _rack) = (
-                answer.i32()?,
-                answer.string()?,
-                answer.i32()?,
-                answer.nullable_string()?,
+                reader.i32()?,
+                reader.string()?,
+                reader.i32()?,
+                reader.nullable_string()?,
             );
             brokers.insert(id, format!("{}:{port}", String::from_utf8_lossy(host)));
         }
-        let (_cluster, _controller, _topics) = (answer.nullable_string()?, answer.i32()?, answer.array()?);
-        let (_error, _name, _is_internal) = (answer.i16()?, answer.string()?, answer.i8()?);
+        let (_cluster, _controller, _topics) = (reader.nullable_string()?, reader.i32()?, reader.array()?);
+        let (_error, _name, _is_internal) = (reader.i16()?, reader.string()?, reader.i8()?);
         let mut partitions = BTreeMap::new();
-        for _ in 0..answer.array()? {
-            let (_error, partition, leader) = (answer.i16()?, answer.i32()?, answer.i32()?);
-            let (replicas, in_sync) = (ids(&mut answer)?, ids(&mut answer)?);
+        for _ in 0..reader.array()? {
+            let (_error, partition, leader) = (reader.i16()?, reader.i32()?, reader.i32()?);
+            let (replicas, in_sync) = (ids(&mut reader)?, ids(&mut reader)?);
             partitions.insert(
                 partition,
-                Placed {
+                PartitionInfo {
                     leader,
                     replicas,
                     in_sync,
@@ -118,6 +117,6 @@ impl Layout {
     }
 }
 
-fn ids(answer: &mut Reader<'_>) -> Result<Vec<i32>, Malformed> {
-    (0..answer.array()?).map(|_| answer.i32()).collect()
+fn ids(reader: &mut Reader<'_>) -> Result<Vec<i32>, Malformed> {
+    (0..reader.array()?).map(|_| reader.i32()).collect()
 }

@@ -1,4 +1,4 @@
-//! A load from its first request to its report.
+//! Runs a benchmark's threads and builds its report.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use super::dialogue::Latencies;
 use super::engine::{Counts, drive};
 use crate::process::{Cpu, Process};
 
-/// How often memory is looked at.
-const LOOK: Duration = Duration::from_millis(20);
+/// How often the broker's memory is sampled.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long, on how many threads, and what else to watch.
 #[derive(Debug, Clone, clap::Args)]
@@ -35,46 +35,44 @@ pub struct Span {
     pub pid: Option<Vec<u32>>,
 }
 
-/// What a load measured.
+/// The results of a benchmark.
 #[derive(Debug, Serialize)]
 pub struct Report {
-    /// How long it was measured.
+    /// Length of the measurement phase.
     pub seconds: f64,
-    /// Requests that were answered meanwhile.
+    /// Requests completed during the measurement.
     pub requests: u64,
-    /// Records that were written, or read.
+    /// Records produced or consumed.
     pub records: u64,
-    /// Bytes of their values.
+    /// Total size of the record values.
     pub payload_bytes: u64,
-    /// Requests that the broker refused.
+    /// Requests that failed with an error code.
     pub errors: u64,
-    /// The last refusal's code.
+    /// The last error code.
     pub error_code: i16,
-    /// Of requests; where there is a consumer, from when a record was due to be sent until it was read.
+    /// Request latency, or end-to-end latency from the scheduled send time if the benchmark has a consumer.
     pub latency_ms: Percentiles,
-    /// Where there is a consumer: from when a record was due until the broker had acknowledged it.
+    /// With a consumer: latency from a record's scheduled send time to its acknowledgement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_latency_ms: Option<Percentiles>,
-    /// What the load itself took: near one for each second and thread, it is the limit.
+    /// The load generator's own CPU time. Near one second per second and thread, the generator is the bottleneck.
     pub client_cpu_seconds: Cpu,
-    /// What the broker's process used, if it was named.
+    /// The broker's resource usage, if its pid was given.
     pub broker: Option<Used>,
 }
 
 /// Latencies, in milliseconds.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub struct Percentiles {
-    /// Half of all were faster.
+    /// The median.
     pub p50: f64,
-    /// 90 of 100.
+    /// The 90th percentile.
     pub p90: f64,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of 1000.
+    /// The 99.9th percentile.
     pub p999: f64,
-    /// The slowest.
     pub max: f64,
-    /// The average.
     pub mean: f64,
 }
 
@@ -92,27 +90,27 @@ impl Percentiles {
     }
 }
 
-/// What the broker used while it was measured.
+/// The broker's resource usage during the measurement.
 #[derive(Debug, Serialize)]
 pub struct Used {
-    /// Time of its threads.
+    /// CPU time of all threads.
     #[serde(flatten)]
     pub cpu: Cpu,
-    /// Bytes of its own memory at the end.
+    /// Anonymous resident memory at the end, in bytes.
     pub rss_anon: u64,
-    /// At most.
+    /// Peak anonymous resident memory, in bytes.
     pub rss_anon_peak: u64,
-    /// Bytes that it had written to a disk.
+    /// Bytes written to disk.
     pub written: u64,
 }
 
-struct Moment {
+struct UsageSample {
     at: Instant,
-    own: Cpu,
+    client: Cpu,
     broker: Option<(Cpu, u64)>,
 }
 
-impl Moment {
+impl UsageSample {
     fn now(brokers: &[Process]) -> Result<Self, Problem> {
         let (mut cpu, mut written) = (Cpu::default(), 0);
         for broker in brokers {
@@ -121,20 +119,20 @@ impl Moment {
             cpu.system += used.system;
             written += broker.written()?;
         }
-        Ok(Moment {
+        Ok(UsageSample {
             at: Instant::now(),
-            own: Process::own().cpu()?,
+            client: Process::own().cpu()?,
             broker: (!brokers.is_empty()).then_some((cpu, written)),
         })
     }
 }
 
-/// Runs the connections; with a rate, so many requests per second on the paced ones.
+/// Runs the connections. `rate` is the total requests per second on the paced ones.
 pub(super) fn measure(connections: Vec<Connection>, rate: Option<f64>, span: &Span) -> Result<Report, Problem> {
     measure_until(connections, rate, span, &|| false)
 }
 
-/// The same, and no longer than until something else is done.
+/// Like `measure`, but ends early when `is_done` returns `true`.
 pub(super) fn measure_until(
     connections: Vec<Connection>,
     rate: Option<f64>,
@@ -166,7 +164,7 @@ pub(super) fn measure_until(
                 })
             })
             .collect();
-        let watched = watch(&counts, span, is_done);
+        let watched = run_phases(&counts, span, is_done);
         counts.is_over.store(true, Ordering::Relaxed);
         let mut all = Latencies::new();
         for driver in drivers {
@@ -195,37 +193,42 @@ pub(super) fn measure_until(
         error_code: counts.error_code.load(Ordering::Relaxed),
         latency_ms: Percentiles::of(match has_consumer {
             true => &latencies.end_to_end,
-            false => &latencies.answer,
+            false => &latencies.request,
         }),
-        ack_latency_ms: has_consumer.then(|| Percentiles::of(&latencies.answer)),
-        client_cpu_seconds: end.own.since(begin.own),
+        ack_latency_ms: has_consumer.then(|| Percentiles::of(&latencies.request)),
+        client_cpu_seconds: end.client.since(begin.client),
         broker,
     })
 }
 
-/// Begins and ends what counts; the moments of both, and memory at the end and at most.
-fn watch(counts: &Counts, span: &Span, is_done: &dyn Fn() -> bool) -> Result<(Moment, Moment, u64, u64), Problem> {
+/// Times the warm-up and the measurement. Returns samples from the measurement's start and end, and the final and peak
+/// memory.
+fn run_phases(
+    counts: &Counts,
+    span: &Span,
+    is_done: &dyn Fn() -> bool,
+) -> Result<(UsageSample, UsageSample, u64, u64), Problem> {
     let brokers: Vec<Process> = span.pid.iter().flatten().copied().map(Process::new).collect();
     sleep_unless_over(counts, Duration::from_secs_f64(span.warm_seconds));
-    let begin = Moment::now(&brokers)?;
+    let begin = UsageSample::now(&brokers)?;
     counts.is_measuring.store(true, Ordering::Relaxed);
     let (mut memory, mut peak) = (0, 0);
     let is_enough = || {
         let bytes = counts.payload_bytes.load(Ordering::Relaxed);
-        span.max_bytes.is_some_and(|most| bytes >= most) || is_done()
+        span.max_bytes.is_some_and(|max| bytes >= max) || is_done()
     };
     while begin.at.elapsed().as_secs_f64() < span.seconds && !is_enough() && !counts.is_over.load(Ordering::Relaxed) {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(SAMPLE_INTERVAL);
         memory = brokers.iter().map(|broker| broker.rss_anon()).sum::<Result<u64, _>>()?;
         peak = peak.max(memory);
     }
     counts.is_measuring.store(false, Ordering::Relaxed);
-    Ok((begin, Moment::now(&brokers)?, memory, peak))
+    Ok((begin, UsageSample::now(&brokers)?, memory, peak))
 }
 
 fn sleep_unless_over(counts: &Counts, time: Duration) {
     let began = Instant::now();
     while began.elapsed() < time && !counts.is_over.load(Ordering::Relaxed) {
-        std::thread::sleep(LOOK.min(time));
+        std::thread::sleep(SAMPLE_INTERVAL.min(time));
     }
 }

@@ -1,5 +1,4 @@
-//! The load generator. It speaks to any Kafka broker, and says how much CPU it used itself, so that it is seen when it is
-//! the limit.
+//! The load generator, for any Kafka broker. It reports its own CPU time, which shows whether it is the bottleneck.
 
 mod admin;
 mod catch_up;
@@ -57,28 +56,28 @@ pub(crate) enum Command {
     CatchUp(catch_up::Options),
 }
 
-/// Why a load cannot go on.
+/// An error that aborts a benchmark.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    /// Nothing answers at an address.
+    /// Connecting to this address failed.
     #[error("cannot connect to {0}: {1}; is the broker running?")]
     Connect(String, io::Error),
-    /// A connection broke.
+    /// A read or write failed.
     #[error("a connection failed: {0}")]
     Io(#[from] io::Error),
-    /// The broker ended a connection.
+    /// The broker closed a connection.
     #[error("the broker closed a connection")]
     Closed,
-    /// The broker refuses what the load cannot do without.
+    /// The broker rejected a required request with this error code.
     #[error("{0}: the broker answers with error {1}")]
     Refused(String, i16),
-    /// An answer that is none.
+    /// A response cannot be parsed.
     #[error("{0}")]
     Malformed(#[from] Malformed),
-    /// Records that cannot be put into a batch.
+    /// A record batch cannot be built.
     #[error("no batch can be made: {0}")]
     Batch(String),
-    /// Anything else.
+    /// Any other failure.
     #[error("{0}")]
     Unexpected(&'static str),
 }
@@ -89,7 +88,7 @@ impl From<rustix::io::Errno> for Problem {
     }
 }
 
-/// Does it, and prints a line of JSON.
+/// Runs a command and prints its report as a line of JSON.
 pub(crate) fn run(command: Command) -> Result<(), Box<dyn Error>> {
     match command {
         Command::Topic(options) => print(&options.run()?),

@@ -1,4 +1,4 @@
-//! Connections that come and go at a rate: what surrounds a good client.
+//! Opens and closes connections at a fixed rate, as background noise for a well-behaved client.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -37,7 +37,6 @@ pub(crate) struct Options {
     seconds: f64,
 }
 
-/// How many there were.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     connections: u64,
@@ -50,7 +49,7 @@ impl Options {
         let every = Duration::from_secs_f64(1.0 / self.rate);
         let mut connections = 0;
         while began.elapsed().as_secs_f64() < self.seconds {
-            self.one()?;
+            self.connect_once()?;
             connections += 1;
             std::thread::sleep((every * connections).saturating_sub(began.elapsed()));
         }
@@ -61,8 +60,8 @@ impl Options {
         })
     }
 
-    fn one(&self) -> Result<(), Problem> {
-        /// A size within the limit, then an API key that no broker knows.
+    fn connect_once(&self) -> Result<(), Problem> {
+        /// A valid frame size followed by an unknown API key.
         const NOT_A_REQUEST: [u8; 14] = [0, 0, 0, 10, 0x7f, 0xff, 0, 1, 0, 0, 0, 1, 0xff, 0xff];
         match self.kind {
             Kind::Connect => drop(TcpStream::connect(&self.server)?),
@@ -70,7 +69,7 @@ impl Options {
             Kind::Malformed => {
                 let mut stream = TcpStream::connect(&self.server)?;
                 stream.write_all(&NOT_A_REQUEST)?;
-                // It is closed, with a reset or without.
+                // Wait for the broker to close or reset the connection.
                 let _ = stream.read(&mut [0]);
             }
         }

@@ -1,4 +1,4 @@
-//! Produce requests: one batch each, built once, round and round the partitions.
+//! The produce workload: one pre-built batch per request, round-robin over the partitions.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -8,31 +8,30 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
 use super::Problem;
-use super::dialogue::{Asked, Dialogue, Heard, Latencies, micros};
+use super::dialogue::{Latencies, Outcome, Request, Workload, micros};
 use super::request::{begin_request, set_correlation, set_i32};
 use crate::wire::{Put as _, Reader, end_frame};
 
-/// The version: as old as it can be and still have everything that matters here.
+/// API key and version. v7 is the oldest with all the features needed here.
 pub(super) const PRODUCE: (i16, i16) = (0, 7);
-/// Bytes of an answer that are looked at; it has one partition.
-const LOOKED_AT: usize = 256;
+/// Bytes of a response that are parsed, enough for one partition.
+const MAX_RESPONSE_LEN: usize = 256;
 pub(super) const TIMEOUT_MS: i32 = 30_000;
-/// Bytes of a record beside its value: lengths, deltas, attributes.
+/// Bytes of a record besides its value: lengths, deltas, attributes.
 const RECORD_OVERHEAD: usize = 12;
 
-/// A batch as it goes out each time.
+/// An encoded batch that every request reuses.
 #[derive(Debug, Clone)]
 pub(super) struct Batch {
     bytes: Arc<[u8]>,
-    /// How many records are in it.
     pub(super) records: u64,
-    /// Bytes of their values.
+    /// Total size of the record values.
     pub(super) payload_bytes: u64,
 }
 
 impl Batch {
-    /// Of as many records as fit into `batch_bytes` before compression, at least one. Values are letters, as in Kafka's
-    /// own performance tool.
+    /// Builds a batch of about `batch_bytes` before compression, with at least one record. Values are random letters,
+    /// as in Kafka's performance tool.
     pub(super) fn new(record_bytes: usize, batch_bytes: usize, codec: Codec) -> Result<Self, Problem> {
         let records = (batch_bytes / (record_bytes + RECORD_OVERHEAD)).max(1);
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -58,17 +57,18 @@ impl Batch {
 #[derive(Debug)]
 pub(super) struct Produce {
     fields: Vec<u8>,
-    partition_place: usize,
+    partition_pos: usize,
     batch: Batch,
     partitions: Arc<[i32]>,
-    /// The place of the next among them, and how many are passed over.
+    /// Index of the next partition in `partitions`. It advances by `step`.
     next: usize,
     step: usize,
-    answer: Vec<u8>,
+    response: Vec<u8>,
 }
 
 impl Produce {
-    /// The `index`th of `connections` that share the partitions, of which there is one at least; `acks` as in the request.
+    /// Creates the workload for connection `index` of the `connections` that share `partitions`, which must not be
+    /// empty.
     pub(super) fn new(
         topic: &str,
         partitions: Arc<[i32]>,
@@ -80,52 +80,57 @@ impl Produce {
         let no_transaction = -1;
         fields.i16(no_transaction).i16(acks).i32(TIMEOUT_MS);
         fields.count(1).string(topic.as_bytes()).count(1);
-        let partition_place = fields.len();
+        let partition_pos = fields.len();
         fields.i32(0).count(batch.bytes.len());
         end_frame(&mut fields, 0, batch.bytes.len());
-        Asked::fits(&fields)?;
+        Request::check_head_len(&fields)?;
         Ok(Produce {
             fields,
-            partition_place,
+            partition_pos,
             batch,
             next: index % partitions.len(),
             step: connections % partitions.len(),
             partitions,
-            answer: Vec::with_capacity(LOOKED_AT),
+            response: Vec::with_capacity(MAX_RESPONSE_LEN),
         })
     }
 }
 
-impl Dialogue for Produce {
-    fn ask(&mut self, correlation: i32, _due: Instant) -> Asked {
+impl Workload for Produce {
+    fn next_request(&mut self, correlation: i32, _due: Instant) -> Request {
         set_correlation(&mut self.fields, correlation);
-        set_i32(&mut self.fields, self.partition_place, self.partitions[self.next]);
+        set_i32(&mut self.fields, self.partition_pos, self.partitions[self.next]);
         self.next = (self.next + self.step) % self.partitions.len();
-        Asked::new(&self.fields, self.batch.bytes.clone())
+        Request::new(&self.fields, self.batch.bytes.clone())
     }
 
-    fn hear(&mut self, bytes: &[u8]) {
-        let room = LOOKED_AT - self.answer.len();
-        self.answer.extend(&bytes[..bytes.len().min(room)]);
+    fn on_bytes(&mut self, bytes: &[u8]) {
+        let space = MAX_RESPONSE_LEN - self.response.len();
+        self.response.extend(&bytes[..bytes.len().min(space)]);
     }
 
-    fn heard(&mut self, due: Instant, now: Instant, latencies: Option<&mut Latencies>) -> Result<Heard, Problem> {
-        let mut answer = Reader::new(&mut self.answer);
-        let (_correlation, _topics, _) = (answer.i32()?, answer.i32()?, answer.string()?);
-        let (_partitions, _partition, error) = (answer.i32()?, answer.i32()?, answer.i16()?);
-        self.answer.clear();
+    fn on_response(
+        &mut self,
+        due: Instant,
+        now: Instant,
+        latencies: Option<&mut Latencies>,
+    ) -> Result<Outcome, Problem> {
+        let mut response = Reader::new(&mut self.response);
+        let (_correlation, _topics, _) = (response.i32()?, response.i32()?, response.string()?);
+        let (_partitions, _partition, error) = (response.i32()?, response.i32()?, response.i16()?);
+        self.response.clear();
         if let Some(latencies) = latencies {
-            latencies.answer.saturating_record(micros(due, now));
+            latencies.request.saturating_record(micros(due, now));
         }
         Ok(match error {
-            0 => Heard {
+            0 => Outcome {
                 records: self.batch.records,
                 payload_bytes: self.batch.payload_bytes,
                 error,
             },
-            error => Heard {
+            error => Outcome {
                 error,
-                ..Heard::default()
+                ..Outcome::default()
             },
         })
     }

@@ -1,4 +1,4 @@
-//! From the start of a broker's process to its first answers.
+//! Measures the time from spawning a broker to its first responses.
 
 use std::collections::BTreeSet;
 use std::net::TcpStream;
@@ -11,13 +11,13 @@ use storage::compression::Codec;
 
 use super::Problem;
 use super::admin::Admin;
-use super::dialogue::Dialogue;
+use super::dialogue::Workload;
 use super::produce::{Batch, Produce};
 use super::steady::Target;
 
-const PATIENCE: Duration = Duration::from_secs(300);
-const PAUSE: Duration = Duration::from_micros(500);
-const ALL: i16 = -1;
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
+const RETRY_INTERVAL: Duration = Duration::from_micros(500);
+const ACKS_ALL: i16 = -1;
 
 /// Of a start.
 #[derive(Debug, clap::Args)]
@@ -50,7 +50,7 @@ enum Signal {
     Kill,
 }
 
-/// How long it took.
+/// Time until the first response and until the partitions accept records, and memory use at that point.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     first_ms: f64,
@@ -58,13 +58,13 @@ pub(super) struct Report {
     rss_anon: u64,
 }
 
-/// Ended, whatever happens.
-struct Running {
+/// A broker process that is stopped on drop.
+struct BrokerProcess {
     child: Child,
     signal: Signal,
 }
 
-impl Drop for Running {
+impl Drop for BrokerProcess {
     fn drop(&mut self) {
         let pid = rustix::process::Pid::from_child(&self.child);
         let signal = match self.signal {
@@ -95,15 +95,15 @@ impl Options {
             .stdout(Stdio::null())
             .stdin(Stdio::null())
             .spawn()?;
-        let running = Running {
+        let running = BrokerProcess {
             child,
             signal: self.signal,
         };
         let until = |what: &mut dyn FnMut() -> Result<(), Problem>| loop {
             match what() {
                 Ok(()) => return Ok(()),
-                Err(problem) if began.elapsed() > PATIENCE => return Err(problem),
-                Err(_) => std::thread::sleep(PAUSE),
+                Err(problem) if began.elapsed() > STARTUP_TIMEOUT => return Err(problem),
+                Err(_) => std::thread::sleep(RETRY_INTERVAL),
             }
         };
         until(&mut || TcpStream::connect(&self.target.server).map(drop).map_err(Problem::from))?;
@@ -113,11 +113,11 @@ impl Options {
         if self.create {
             admin.create_topic(&self.target.topic, self.target.partitions, 1, &[])?;
         }
-        // All at once, then those again that were refused.
+        // Produce to all partitions at once, then retry the failed ones.
         let mut left: Vec<i32> = picked.into_iter().collect();
         while !left.is_empty() {
             left = self.produce(&mut admin, &left, &batch)?;
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > STARTUP_TIMEOUT {
                 return Err(Problem::Unexpected("the partitions do not answer"));
             }
         }
@@ -130,17 +130,18 @@ impl Options {
         })
     }
 
-    /// A record for each partition, in flight together; those that were refused.
+    /// Pipelines one record to each partition. Returns the partitions that failed.
     fn produce(&self, admin: &mut Admin, partitions: &[i32], batch: &Batch) -> Result<Vec<i32>, Problem> {
-        let dialogue = |partition| Produce::new(&self.target.topic, [partition].into(), batch.clone(), ALL, (0, 1));
+        let producer =
+            |partition| Produce::new(&self.target.topic, [partition].into(), batch.clone(), ACKS_ALL, (0, 1));
         for partition in partitions {
-            admin.send(&dialogue(*partition)?.ask(0, Instant::now()))?;
+            admin.send(&producer(*partition)?.next_request(0, Instant::now()))?;
         }
         let mut refused = Vec::new();
         for partition in partitions {
-            let mut dialogue = dialogue(*partition)?;
-            dialogue.hear(&admin.receive()?);
-            if dialogue.heard(Instant::now(), Instant::now(), None)?.error != 0 {
+            let mut producer = producer(*partition)?;
+            producer.on_bytes(&admin.receive()?);
+            if producer.on_response(Instant::now(), Instant::now(), None)?.error != 0 {
                 refused.push(*partition);
             }
         }

@@ -1,4 +1,4 @@
-//! The plain loads: topics, produce, fetch.
+//! The basic commands: create or delete a topic, produce, and fetch.
 
 use std::path::Path;
 use std::time::Instant;
@@ -28,9 +28,9 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Who leads the partitions. A broker by itself is asked at the address that was given, whichever it advertises.
+    /// Returns the partition leaders. A single broker is contacted at the given address, whatever it advertises.
     fn leaders(&self) -> Result<Vec<Leader>, Problem> {
-        let layout = Layout::ask(&mut Admin::connect(&self.server)?, &self.topic)?;
+        let layout = Layout::fetch(&mut Admin::connect(&self.server)?, &self.topic)?;
         if layout.brokers.len() > 1 {
             return layout.leaders(self.partitions);
         }
@@ -43,17 +43,17 @@ impl Target {
 
 /// Where a load goes that is encrypted. The topic is still looked up at the plain address.
 #[derive(Debug, clap::Args)]
-struct Encrypted {
+struct TlsOptions {
     /// The same broker's listener with TLS, which then gets the load
     #[arg(long, value_name = "SERVER", requires = "tls_trust")]
     tls_server: Option<String>,
     /// The certificate of that listener's issuer, as PEM
-    #[arg(long, value_name = "FILE", requires = "tls_server", value_parser = |file: &str| Tls::trusting(Path::new(file)))]
+    #[arg(long, value_name = "FILE", requires = "tls_server", value_parser = |file: &str| Tls::from_ca_file(Path::new(file)))]
     tls_trust: Option<Tls>,
 }
 
-impl Encrypted {
-    /// Sends the load there, if it is encrypted.
+impl TlsOptions {
+    /// Points the load at the TLS listener, if one is configured.
     fn redirect(&self, leaders: &mut [Leader]) -> Result<Option<&Tls>, Problem> {
         match (&self.tls_server, leaders) {
             (None, _) => {}
@@ -82,14 +82,14 @@ fn key_value(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// What was done, and how long it took.
+/// How long a command took.
 #[derive(Debug, Serialize)]
-pub(super) struct Done {
+pub(super) struct Elapsed {
     seconds: f64,
 }
 
 impl Topic {
-    pub(super) fn run(&self) -> Result<Done, Problem> {
+    pub(super) fn run(&self) -> Result<Elapsed, Problem> {
         let began = Instant::now();
         let Target {
             server,
@@ -98,13 +98,13 @@ impl Topic {
         } = &self.target;
         let mut admin = Admin::connect(server)?;
         admin.create_topic(topic, *partitions, self.replicas, &self.config)?;
-        Layout::once_whole(&mut admin, topic, *partitions)?;
+        Layout::await_in_sync(&mut admin, topic, *partitions)?;
         for leader in self.target.leaders()? {
             let led: Vec<i32> = leader.partitions.iter().map(|(partition, _)| *partition).collect();
             Admin::connect(&leader.server)?.await_ends_of(topic, &led)?;
         }
         let seconds = began.elapsed().as_secs_f64();
-        Ok(Done { seconds })
+        Ok(Elapsed { seconds })
     }
 }
 
@@ -120,11 +120,11 @@ pub(crate) struct DeleteTopic {
 }
 
 impl DeleteTopic {
-    pub(super) fn run(&self) -> Result<Done, Problem> {
+    pub(super) fn run(&self) -> Result<Elapsed, Problem> {
         let began = Instant::now();
         Admin::connect(&self.server)?.delete_topic(&self.topic)?;
         let seconds = began.elapsed().as_secs_f64();
-        Ok(Done { seconds })
+        Ok(Elapsed { seconds })
     }
 }
 
@@ -172,7 +172,7 @@ pub(crate) struct ProduceOptions {
     #[command(flatten)]
     span: Span,
     #[command(flatten)]
-    encrypted: Encrypted,
+    encrypted: TlsOptions,
 }
 
 fn codec(name: &str) -> Result<Codec, String> {
@@ -190,10 +190,10 @@ impl ProduceOptions {
     pub(super) fn run(&self) -> Result<Report, Problem> {
         let mut load = self.load()?;
         let tls = self.encrypted.redirect(&mut load.leaders)?;
-        load.run_over(tls)
+        load.run_with_tls(tls)
     }
 
-    /// The load, at the brokers that lead now.
+    /// Builds the produce load for the current leaders.
     pub(super) fn load(&self) -> Result<ProduceLoad, Problem> {
         Ok(ProduceLoad {
             topic: self.target.topic.clone(),
@@ -227,7 +227,7 @@ pub(crate) struct FetchOptions {
     #[command(flatten)]
     span: Span,
     #[command(flatten)]
-    encrypted: Encrypted,
+    encrypted: TlsOptions,
 }
 
 impl FetchOptions {
@@ -245,6 +245,6 @@ impl FetchOptions {
             span: self.span.clone(),
         };
         let tls = self.encrypted.redirect(&mut load.leaders)?;
-        load.run_over(tls)
+        load.run_with_tls(tls)
     }
 }

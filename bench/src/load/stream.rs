@@ -1,4 +1,4 @@
-//! A socket that never blocks, with TLS or without.
+//! A non-blocking socket, with or without TLS.
 
 use std::io::{self, BufReader, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -11,16 +11,16 @@ use security::tls::{TlsError, client_config, server_name};
 
 use super::Problem;
 
-/// Bytes that one read of an encrypted socket takes. rustls by itself would ask for each record.
-const READ: usize = 256 << 10;
+/// Read buffer size with TLS. Without a buffer, rustls would make a system call per TLS record.
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// Whom an encrypted connection trusts.
+/// A TLS client configuration.
 #[derive(Debug, Clone)]
 pub(super) struct Tls(Arc<ClientConfig>);
 
 impl Tls {
-    /// Those who signed the certificates in this PEM file.
-    pub(super) fn trusting(file: &Path) -> Result<Self, TlsError> {
+    /// Trusts the CA certificates in this PEM file.
+    pub(super) fn from_ca_file(file: &Path) -> Result<Self, TlsError> {
         let file = file.to_string_lossy();
         let properties = [("ssl.truststore.type", "PEM"), ("ssl.truststore.location", &*file)];
         client_config(&Properties::from_iter(properties)).map(Tls)
@@ -46,14 +46,14 @@ impl Stream {
                 let mut session =
                     ClientConnection::new(config.clone(), server_name(host)?).map_err(io::Error::other)?;
                 session.complete_io(&mut socket).map_err(failed)?;
-                Stream::Encrypted(BufReader::with_capacity(READ, socket), Box::new(session))
+                Stream::Encrypted(BufReader::with_capacity(READ_BUFFER_BYTES, socket), Box::new(session))
             }
         };
         stream.socket().set_nonblocking(true)?;
         Ok(stream)
     }
 
-    /// What is waited for.
+    /// The underlying socket, for polling.
     pub(super) fn socket(&self) -> &TcpStream {
         match self {
             Stream::Plain(socket) => socket,
@@ -61,12 +61,12 @@ impl Stream {
         }
     }
 
-    /// Whether bytes that were taken wait for room in the socket.
+    /// Whether rustls has buffered bytes that the socket has not accepted yet.
     pub(super) fn has_unsent(&self) -> bool {
         matches!(self, Stream::Encrypted(_, session) if session.wants_write())
     }
 
-    /// Sends those, as far as there is room.
+    /// Flushes buffered TLS data until the socket would block.
     pub(super) fn send_unsent(&mut self) -> io::Result<()> {
         let Stream::Encrypted(socket, session) = self else {
             return Ok(());
@@ -80,7 +80,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Takes some of the bytes.
+    /// Returns the number of bytes accepted, which may be fewer than given.
     pub(super) fn write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let taken = match self {
             Stream::Plain(socket) => return socket.write_vectored(slices),
@@ -91,7 +91,7 @@ impl Stream {
         Ok(taken)
     }
 
-    /// Gives less than fits only when nothing is left that a poll of the socket would miss.
+    /// Returns a short read only if no buffered data remains that polling the socket would miss.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (socket, session) = match self {
             Stream::Plain(socket) => return socket.read(buffer),

@@ -1,4 +1,4 @@
-//! What the page cache and the disk below it take.
+//! Write throughput and sync latency of the page cache and the disk.
 
 use std::fs::File;
 use std::io;
@@ -11,91 +11,89 @@ use serde::Serialize;
 
 use crate::floor::ring::{Ring, aligned};
 
-/// Bytes of a write where bandwidth is measured.
-const PIECE: usize = 1_000_000;
-/// Bytes of the page cache that are written: few enough that the kernel does not write them back at once.
-const CACHED: u64 = 256 * PIECE as u64;
+/// Write size in the bandwidth probes.
+const CHUNK: usize = 1_000_000;
+/// File size of the page cache probe, small enough not to trigger immediate writeback.
+const CACHED_BYTES: u64 = 256 * CHUNK as u64;
 /// Bytes between two syncs.
-const SYNCED: u64 = 4 * PIECE as u64;
-/// Bytes after which the synced file is begun again, so that no disk is filled.
-const MAX: u64 = 4_000 * PIECE as u64;
-/// Bytes of an append whose time is measured.
-const APPEND: usize = 16 * 1024;
+const BYTES_PER_SYNC: u64 = 4 * CHUNK as u64;
+/// The synced file is truncated at this size, so that it cannot fill the disk.
+const MAX_FILE_BYTES: u64 = 4_000 * CHUNK as u64;
+/// Write size in the latency probes.
+const APPEND_BYTES: usize = 16 * 1024;
 
-/// A longer time counts as this, nanoseconds.
-const LONGEST: u64 = 60_000_000_000;
+/// Longer latencies are clamped to this.
+const MAX_LATENCY_NS: u64 = 60_000_000_000;
 
-/// A bandwidth.
 #[derive(Debug, Serialize)]
 pub(super) struct Bandwidth {
     gb_per_s: f64,
 }
 
-/// Times of single operations.
 #[derive(Debug, Serialize)]
-pub(super) struct Times {
+pub(super) struct Latency {
     p50_ms: f64,
     p90_ms: f64,
     p99_ms: f64,
     max_ms: f64,
 }
 
-/// Writes into the page cache, over and over the same pages; that they come into being does not count, since a virtual
-/// machine may get its memory with it.
+/// Repeatedly overwrites the same cached pages. The first pass is not timed, because a VM may have to fault in that
+/// memory.
 pub(super) fn write(file: &File, time: Duration) -> io::Result<Bandwidth> {
-    let piece = vec![0x5a; PIECE];
+    let chunk = vec![0x5a; CHUNK];
     let fill = || {
-        (0..CACHED)
-            .step_by(PIECE)
-            .try_for_each(|position| file.write_all_at(&piece, position))
+        (0..CACHED_BYTES)
+            .step_by(CHUNK)
+            .try_for_each(|position| file.write_all_at(&chunk, position))
     };
     fill()?;
     let (mut bytes, begun) = (0, Instant::now());
     while begun.elapsed() < time {
         fill()?;
-        bytes += CACHED;
+        bytes += CACHED_BYTES;
     }
     Ok(bandwidth(bytes, begun.elapsed()))
 }
 
-/// Writes a growing file, synced every [`SYNCED`] bytes.
+/// Writes a growing file, synced every [`BYTES_PER_SYNC`] bytes.
 pub(super) fn sync(file: &File, time: Duration) -> io::Result<Bandwidth> {
-    let piece = vec![0x5a; PIECE];
+    let chunk = vec![0x5a; CHUNK];
     let (mut bytes, begun) = (0, Instant::now());
     while begun.elapsed() < time {
-        if bytes % MAX == 0 {
+        if bytes % MAX_FILE_BYTES == 0 {
             file.set_len(0)?;
         }
-        for _ in (0..SYNCED).step_by(PIECE) {
-            file.write_all_at(&piece, bytes % MAX)?;
-            bytes += PIECE as u64;
+        for _ in (0..BYTES_PER_SYNC).step_by(CHUNK) {
+            file.write_all_at(&chunk, bytes % MAX_FILE_BYTES)?;
+            bytes += CHUNK as u64;
         }
         file.sync_data()?;
     }
     Ok(bandwidth(bytes, begun.elapsed()))
 }
 
-/// Appends and syncs, one after the other.
-pub(super) fn fsync(file: &File, time: Duration) -> io::Result<Times> {
-    let append = [0x5a; APPEND];
+/// Measures the latency of an append followed by fdatasync.
+pub(super) fn fsync(file: &File, time: Duration) -> io::Result<Latency> {
+    let append = [0x5a; APPEND_BYTES];
     let mut position = 0;
     timed(time, || {
         file.write_all_at(&append, position)?;
-        position += APPEND as u64;
+        position += APPEND_BYTES as u64;
         file.sync_data()
     })
 }
 
-/// Overwrites with `O_DIRECT | O_DSYNC`, one write after the other.
-pub(super) fn dsync(directory: &Path, time: Duration) -> io::Result<Times> {
+/// Measures the latency of an `O_DIRECT | O_DSYNC` overwrite.
+pub(super) fn dsync(directory: &Path, time: Duration) -> io::Result<Latency> {
     let ring = Ring::create(directory)?;
-    let (mut memory, start) = aligned(APPEND);
+    let (mut memory, start) = aligned(APPEND_BYTES);
     memory.fill(0x5a);
     timed(time, || ring.write(&memory[start..]))
 }
 
-fn timed(time: Duration, mut write: impl FnMut() -> io::Result<()>) -> io::Result<Times> {
-    let mut times = Histogram::<u64>::new_with_max(LONGEST, 3).map_err(io::Error::other)?;
+fn timed(time: Duration, mut write: impl FnMut() -> io::Result<()>) -> io::Result<Latency> {
+    let mut times = Histogram::<u64>::new_with_max(MAX_LATENCY_NS, 3).map_err(io::Error::other)?;
     let begun = Instant::now();
     while begun.elapsed() < time {
         let started = Instant::now();
@@ -103,7 +101,7 @@ fn timed(time: Duration, mut write: impl FnMut() -> io::Result<()>) -> io::Resul
         times.saturating_record(u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX));
     }
     let at = |quantile| times.value_at_quantile(quantile) as f64 / 1e6;
-    Ok(Times {
+    Ok(Latency {
         p50_ms: at(0.5),
         p90_ms: at(0.9),
         p99_ms: at(0.99),

@@ -1,4 +1,4 @@
-//! What one TCP connection over loopback carries: the most that a fetch can have.
+//! Throughput of one loopback TCP connection, which is the upper bound for a fetch.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -13,29 +13,28 @@ use serde::Serialize;
 
 use crate::floor::set_send_buffer;
 
-/// Bytes of the file that is sent, over and over.
+/// Size of the file that is sent repeatedly.
 const FILE_BYTES: usize = 64 * 1024 * 1024;
-/// Bytes that are sent and received at a time, as a large fetch's.
-const PIECE: usize = 4 * 1024 * 1024;
+/// Bytes per send and receive, as in a large fetch.
+const CHUNK: usize = 4 * 1024 * 1024;
 
-/// What it carried, and at what cost.
 #[derive(Debug, Serialize)]
 pub(super) struct Loopback {
     gb_per_s: f64,
     sender_cpu_s_per_gb: f64,
 }
 
-/// Sends `file`, which is filled first.
+/// Fills `file`, then measures sending it with `sendfile`.
 pub(super) fn loopback(file: &File, time: Duration) -> io::Result<Loopback> {
-    for position in (0..FILE_BYTES).step_by(PIECE) {
-        file.write_all_at(&vec![0x5a; PIECE], position as u64)?;
+    for position in (0..FILE_BYTES).step_by(CHUNK) {
+        file.write_all_at(&vec![0x5a; CHUNK], position as u64)?;
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let receiver = TcpStream::connect(listener.local_addr()?)?;
     let (sender, _) = listener.accept()?;
     let received = thread::spawn(move || receive(receiver));
     set_send_buffer(&sender)?;
-    send(file, &sender, time.mul_f64(0.2))?; // until the windows have grown
+    send(file, &sender, time.mul_f64(0.2))?; // warm up the TCP window
     let (begun, cpu) = (Instant::now(), thread_cpu());
     let bytes = send(file, &sender, time)? as f64 / 1e9;
     let (taken, cpu) = (begun.elapsed(), thread_cpu() - cpu);
@@ -49,19 +48,19 @@ pub(super) fn loopback(file: &File, time: Duration) -> io::Result<Loopback> {
     })
 }
 
-/// Sends for `time`; how many bytes it were.
+/// Sends for `time`, and returns the number of bytes sent.
 fn send(file: &File, sender: &TcpStream, time: Duration) -> io::Result<u64> {
     let (mut bytes, begun) = (0, Instant::now());
     while begun.elapsed() < time {
         let mut position = bytes % FILE_BYTES as u64;
-        bytes += sendfile(sender, file, Some(&mut position), PIECE)? as u64;
+        bytes += sendfile(sender, file, Some(&mut position), CHUNK)? as u64;
     }
     Ok(bytes)
 }
 
 /// Receives until the sender closes.
 fn receive(mut receiver: TcpStream) -> io::Result<()> {
-    let mut buffer = vec![0; PIECE];
+    let mut buffer = vec![0; CHUNK];
     while receiver.read(&mut buffer)? > 0 {}
     Ok(())
 }

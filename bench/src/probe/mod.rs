@@ -1,5 +1,5 @@
-//! Probes: what the machine can do, in the same minutes in which brokers are measured. Each is as plain as can be, and
-//! its file has no name any more while it is written, so that nothing is left behind.
+//! Minimal disk and network probes, run alongside the broker benchmarks to show the machine's limits at that time.
+//! Their files are unlinked, so nothing is left behind.
 
 mod disk;
 mod loopback;
@@ -18,7 +18,7 @@ use crate::print;
 pub(crate) struct Options {
     /// What to measure
     #[arg(value_enum)]
-    what: What,
+    what: ProbeKind,
     /// A directory on the disk that is measured
     #[arg(long)]
     dir: PathBuf,
@@ -29,7 +29,7 @@ pub(crate) struct Options {
 
 /// What can be measured.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum What {
+enum ProbeKind {
     /// What one TCP connection over loopback carries, from a file by sendfile
     Loopback,
     /// What the page cache takes, in writes of 1 MB
@@ -42,22 +42,22 @@ enum What {
     Dsync,
 }
 
-/// Measures, and prints a line of JSON.
+/// Runs a probe and prints the result as a line of JSON.
 pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     let time = Duration::try_from_secs_f64(options.seconds).map_err(|_| "--seconds is no time")?;
-    let file =
-        nameless(&options.dir).map_err(|error| format!("cannot make a file in {}: {error}", options.dir.display()))?;
+    let file = unlinked_file(&options.dir)
+        .map_err(|error| format!("cannot make a file in {}: {error}", options.dir.display()))?;
     match options.what {
-        What::Loopback => print(&loopback::loopback(&file, time)?),
-        What::Write => print(&disk::write(&file, time)?),
-        What::Sync => print(&disk::sync(&file, time)?),
-        What::Dsync => print(&disk::dsync(&options.dir, time)?),
-        What::Fsync => print(&disk::fsync(&file, time)?),
+        ProbeKind::Loopback => print(&loopback::loopback(&file, time)?),
+        ProbeKind::Write => print(&disk::write(&file, time)?),
+        ProbeKind::Sync => print(&disk::sync(&file, time)?),
+        ProbeKind::Dsync => print(&disk::dsync(&options.dir, time)?),
+        ProbeKind::Fsync => print(&disk::fsync(&file, time)?),
     }
 }
 
-/// A new file in `directory`, whose name is gone.
-fn nameless(directory: &Path) -> io::Result<File> {
+/// Creates a file in `directory` and unlinks it.
+fn unlinked_file(directory: &Path) -> io::Result<File> {
     let path = directory.join(format!("weir-bench-probe-{}", process::id()));
     let file = File::options().read(true).write(true).create_new(true).open(&path)?;
     fs::remove_file(path)?;

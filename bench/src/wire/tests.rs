@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn reads_what_was_put() {
+fn primitives_round_trip() {
     let mut frame = Vec::new();
     frame.i8(-3);
     frame.i16(-2);
@@ -26,14 +26,14 @@ fn reads_what_was_put() {
 }
 
 #[test]
-fn a_frame_that_ends_early_is_malformed() {
+fn rejects_truncated_frame() {
     assert_eq!(Reader::new(&mut [0, 0, 0]).i32(), Err(Malformed));
     assert_eq!(Reader::new(&mut [0, 3, b'a', b'b']).string(), Err(Malformed));
     assert_eq!(Reader::new(&mut [0, 0, 0, 2, 1]).bytes(), Err(Malformed));
 }
 
 #[test]
-fn lengths_that_cannot_be_are_malformed() {
+fn rejects_invalid_lengths() {
     assert_eq!(
         Reader::new(&mut [0xff, 0xff]).string(),
         Err(Malformed),
@@ -49,9 +49,9 @@ fn lengths_that_cannot_be_are_malformed() {
 }
 
 #[test]
-fn an_answer_is_framed_with_what_is_elsewhere() {
+fn frame_length_includes_bytes_sent_separately() {
     let mut out = b"before".to_vec();
-    let begin = begin_answer(&mut out, 9);
+    let begin = begin_response(&mut out, 9);
     out.i16(5);
     end_frame(&mut out, begin, 100);
     assert_eq!(out, b"before\0\0\0\x6a\0\0\0\x09\0\x05");

@@ -1,4 +1,4 @@
-//! Rows as large as they may be, in this process and at a broker.
+//! Benchmarks maximum-size rows, embedded and against a broker.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,13 +12,13 @@ use crate::Place;
 use crate::measure::{Peak, Result, figure, in_time, mebibytes};
 use crate::server::Server;
 
-/// `max.message.bytes` of a topic that says nothing of it.
+/// The default of `max.message.bytes`.
 const DEFAULT: usize = (1 << 20) + 12;
-/// No row's frame is larger.
+/// Upper bound on a row's encoding overhead.
 const FRAME: usize = 1_024;
-/// Rows have one of so many kinds.
+/// Number of distinct values of the indexed `kind` field.
 const KINDS: u64 = 4;
-/// The first row's id: all have as many digits.
+/// The first row id, chosen so that all ids have the same length.
 const FIRST: u64 = 1_000;
 
 #[derive(clap::Args)]
@@ -157,7 +157,7 @@ async fn measure(title: &str, db: Weir, process: Process, limit: usize, options:
     Ok(())
 }
 
-/// The longest text that a row can have, and what is said of a longer one.
+/// Finds the longest accepted text by binary search. Also returns the error for a longer one.
 async fn largest(rows: &Collection<Large>, limit: usize) -> Result<(usize, String)> {
     let (mut fits, mut too_long, mut refusal) = (limit - FRAME, limit + 1, None);
     rows.put(&Large::new(FIRST, fits)).await?;

@@ -1,4 +1,5 @@
-//! Weir's tables, measured: durable puts beside etcd, transactions, and what there are many of or large. See `bench/README.md`.
+//! Table benchmarks: durable puts compared with etcd, transactions, many tables, many watchers and large rows. See
+//! `bench/README.md`.
 
 mod large;
 mod many;

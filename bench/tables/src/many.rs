@@ -1,4 +1,4 @@
-//! Many tables in one database: made by one process, and opened by the next.
+//! Benchmarks a database with many tables, which one process creates and another reopens.
 
 use std::ops::Range;
 use std::path::Path;
@@ -13,7 +13,7 @@ use weir::{Kv, Weir};
 use crate::Place;
 use crate::measure::{Result, figure, mebibytes};
 
-/// Tables that are used at the same time.
+/// Number of tables accessed concurrently.
 const AT_ONCE: usize = 64;
 
 #[derive(clap::Args)]
@@ -67,7 +67,7 @@ async fn make(dir: &Path, options: &Options) -> Result<()> {
         let rows = (0..rows).map(|row| (row.to_string(), table.topic().to_owned()));
         table.put_many(rows).await.map(drop)
     };
-    // A table may cost more the more there are.
+    // Time each tenth separately, because creation may slow down as tables accumulate.
     let tenth = options.tables.div_ceil(10);
     let mut rates = Vec::new();
     for first in (0..options.tables).step_by(tenth as usize) {
@@ -114,7 +114,7 @@ async fn open(dir: &Path, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Does something with each of these tables.
+/// Runs `work` on each table, `AT_ONCE` at a time.
 async fn each<F: Future<Output = weir::Result<()>> + Send + 'static>(
     db: &Weir,
     tables: Range<u64>,

@@ -1,4 +1,4 @@
-//! What time, CPU and memory something took, and how figures are shown.
+//! Measures wall time, CPU time and memory, and formats the results.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -9,25 +9,25 @@ use std::time::{Duration, Instant};
 
 use bench::process::Process;
 
-/// Whatever goes wrong ends the run.
+/// Any error aborts the run.
 pub type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Between two looks at a process's memory.
+/// How often a process's memory is sampled.
 const LOOK: Duration = Duration::from_millis(10);
-/// Nothing that is waited for here takes so long.
+/// Timeout for any single step of a benchmark.
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// When something began.
+/// The wall and CPU time at the start of a measurement.
 pub struct Begun {
     process: Process,
     at: Instant,
     cpu: f64,
 }
 
-/// What something took.
+/// Elapsed wall and CPU time.
 pub struct Took {
     pub seconds: f64,
-    /// Seconds of CPU of the process that did it.
+    /// CPU seconds of the measured process.
     pub cpu: f64,
 }
 
@@ -45,7 +45,7 @@ impl Begun {
     }
 }
 
-/// The most memory that a process has while this is there: its own, not what the system caches of files.
+/// Tracks a process's peak anonymous memory, which excludes the page cache, until dropped.
 pub struct Peak(Arc<AtomicU64>);
 
 impl Peak {
@@ -71,19 +71,19 @@ pub fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
-/// Waits for something that has to come to an end.
+/// Awaits `done` with a timeout.
 pub async fn in_time<T>(what: &str, done: impl Future<Output = T>) -> Result<T> {
     let done = tokio::time::timeout(PATIENCE, done).await;
     done.map_err(|_| format!("{what}: no end after {} seconds", PATIENCE.as_secs()).into())
 }
 
-/// The one in the middle.
+/// Returns the median.
 pub fn middle(figures: &mut [f64]) -> f64 {
     figures.sort_by(f64::total_cmp);
     figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Prints a figure as a row of a table.
+/// Prints a result as a Markdown table row.
 pub fn figure(what: &str, figure: f64) {
     println!("| {what} | {} |", shown(figure));
 }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short_and_can_be_read() {
+    fn formats_numbers_with_rounding_and_separators() {
         let figures = [0.12345, 12.345, 123.45, 1234.5, 1_234_567.0].map(shown);
         assert_eq!(figures, ["0.123", "12.3", "123", "1,234", "1,234,567"]);
     }

@@ -1,4 +1,4 @@
-//! Durable puts: many writers, each of whom waits for his answer before he goes on.
+//! Durable puts from many writers, each of which waits for a response before its next put.
 
 mod etcd;
 mod plain;
@@ -21,7 +21,6 @@ use etcd::Etcd;
 use plain::{Plain, Protocol};
 
 const VALUE_LEN: usize = 100;
-/// Before it is measured.
 const WARM_UP: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
@@ -107,11 +106,11 @@ impl Writer {
     }
 }
 
-/// A server, and what was measured of it.
+/// A server and its results.
 struct Measured {
     kind: Kind,
     server: Server,
-    /// In a second, and in a second of its CPU.
+    /// Each round's puts per second, and per second of server CPU time.
     puts: [Vec<f64>; 2],
 }
 
@@ -121,7 +120,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
     for (number, kind) in options.servers.iter().enumerate() {
         let server = kind.start(place, options, &dir.path().join(number.to_string()))?;
         if *kind == Kind::WeirHttp {
-            // HTTP alone would make a table of JSON.
+            // Create a bytes table first, because an HTTP put would create a JSON table.
             let db = Weir::connect(&server.address).await?;
             db.kv(plain::TOPIC).put("first", "").await?;
         }
@@ -140,7 +139,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
                 of_all.push(puts);
             }
         }
-        // So that nobody always comes first.
+        // Alternate the order, so that no server always runs first.
         all.reverse();
     }
     all.sort_by_key(|measured| options.servers.iter().position(|kind| *kind == measured.kind));

@@ -1,4 +1,4 @@
-//! Servers on the loopback. Each ends with its [`Server`].
+//! Starts servers on loopback. Dropping a [`Server`] stops its process.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,15 +12,15 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::measure::Result;
 
-/// For a server to start.
+/// Maximum wait for a server to start.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub struct Server {
     child: Child,
-    /// Where clients find it.
+    /// The address for clients.
     pub address: String,
-    /// Where it says something; it must not be closed before it ends.
+    /// The server's stdout, which must stay open until it exits.
     _output: Option<BufReader<ChildStdout>>,
 }
 
@@ -63,7 +63,7 @@ impl Server {
         Ok(server)
     }
 
-    /// As it is by default, but for what it logs.
+    /// Starts etcd with default settings, except for logging.
     pub fn etcd(program: &Path, data: &Path) -> Result<Self> {
         let (clients, peers) = (free_address()?, free_address()?);
         let (at, peers) = (format!("http://{clients}"), format!("http://{peers}"));
@@ -84,7 +84,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Whether etcd takes writes.
+    /// Whether etcd's health endpoint reports healthy.
     fn is_healthy(&self) -> Result<bool> {
         let mut stream = TcpStream::connect(&self.address)?;
         stream.write_all(b"GET /health HTTP/1.0\r\n\r\n")?;

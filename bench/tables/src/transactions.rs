@@ -1,4 +1,4 @@
-//! Transactions in memory: each moves something from one row to another.
+//! Transactions on an in-memory database. Each transfers one unit between two accounts.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -12,7 +12,7 @@ use weir::{Error, Weir};
 use crate::measure::{Begun, Result, figure, in_time, mebibytes, middle};
 
 const TOPIC: &str = "accounts";
-/// What each row has at first.
+/// Each account's initial balance.
 const BALANCE: i64 = 1_000;
 
 #[derive(clap::Args)]
@@ -66,7 +66,7 @@ pub async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs transactions for a while, and answers how many.
+/// Runs transactions for `options.seconds`, and returns the number committed.
 async fn transfer(db: &Weir, options: &Options, tried: &Arc<AtomicU64>) -> Result<u64> {
     let end = Instant::now() + Duration::from_secs(options.seconds);
     let mut running = JoinSet::new();

@@ -1,4 +1,4 @@
-//! Many who watch one table while rows are written.
+//! Benchmarks many watchers on one table under write load.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,9 +19,9 @@ use crate::server::Server;
 
 const TOPIC: &str = "rows";
 const VALUE: [u8; 100] = [b'v'; 100];
-/// Until memory is given back that nobody uses.
+/// Time for freed memory to return to the OS.
 const AFTER: Duration = Duration::from_secs(20);
-/// Writes that are waited for one by one.
+/// Number of sequential writes in the latency measurement.
 const SINGLE: u64 = 50;
 
 #[derive(clap::Args)]
@@ -40,7 +40,7 @@ pub struct Options {
     broker: bool,
 }
 
-/// What all watchers together have seen.
+/// Counts the changes received by all watchers.
 #[derive(Default)]
 struct Seen {
     changes: AtomicU64,
@@ -49,7 +49,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Waits until so many changes were seen.
+    /// Waits until the total reaches `changes`.
     async fn wait_for(&self, changes: u64) {
         self.awaited.store(changes, SeqCst);
         while self.changes.load(SeqCst) < changes {
@@ -138,7 +138,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Sees each change once, in the order of the writes.
+/// Counts changes, and checks that their offsets strictly increase.
 async fn watch(mut changes: KvChanges, seen: Arc<Seen>) -> Result<()> {
     let mut last = -1;
     while let Some(change) = changes.next().await {
@@ -151,7 +151,7 @@ async fn watch(mut changes: KvChanges, seen: Arc<Seen>) -> Result<()> {
     Ok(())
 }
 
-/// Begins to watch by HTTP.
+/// Opens a watch over HTTP.
 async fn listen(address: &str) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET /kv/{TOPIC}?watch HTTP/1.1\r\nHost: localhost\r\n\r\n");
@@ -168,8 +168,8 @@ async fn listen(address: &str) -> Result<TcpStream> {
     }
 }
 
-/// Counts the events that a broker sends, and does nothing else, so that it is the broker that is measured. Each has one object, and
-/// the rows are none.
+/// Counts events without parsing them, so that the broker is the bottleneck. Each event has exactly one `{`, because
+/// the values are not JSON objects.
 async fn count(mut stream: TcpStream, seen: Arc<Seen>) -> Result<()> {
     let mut text = vec![0; 16 << 10];
     loop {
@@ -182,7 +182,7 @@ async fn count(mut stream: TcpStream, seen: Arc<Seen>) -> Result<()> {
     }
 }
 
-/// Waits until all watchers together have seen so many changes. One that ends is an error.
+/// Waits until the watchers have received `changes` changes in total. Fails if a watcher ends.
 async fn all_see(watching: &mut JoinSet<Result<()>>, seen: &Seen, changes: u64) -> Result<()> {
     let all = async {
         tokio::select! {
@@ -197,7 +197,7 @@ async fn all_see(watching: &mut JoinSet<Result<()>>, seen: &Seen, changes: u64) 
     done.map_err(|late| format!("{late}; {} of {changes} changes were seen", seen.changes.load(SeqCst)))?
 }
 
-/// Writes rows for a while, each of a key of its own, and answers how many.
+/// Writes distinct keys for `options.seconds`, and returns the number written.
 async fn write(rows: &Kv, options: &Options) -> Result<u64> {
     let (end, count) = (
         Instant::now() + Duration::from_secs(options.seconds),

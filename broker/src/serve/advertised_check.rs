@@ -1,7 +1,7 @@
 //! Warns of advertised addresses that clients cannot use: with a wrong one they connect, are redirected, and wait without an error.
 //!
-//! Only what can be known from here is looked at, beside a broker that serves already: a name server may take its time. A file
-//! that was copied from another broker may lead to that one, where clients would write without a word.
+//! The check runs in the background because DNS may be slow, and finds only what this host can detect. A config file
+//! copied from another broker may advertise that broker, and clients would silently write there.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -14,32 +14,30 @@ use weir_config::HostPort;
 
 const LOG_TARGET: &str = "broker::serve::reachable";
 
-/// Docker and Podman call a container by this many hex digits, if nobody gives it a name.
+/// The default host name of a Docker or Podman container has this many hex digits.
 const CONTAINER_NAME_LEN: usize = 12;
 
-/// How long an address may take to say whose it is.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where the broker runs.
 #[derive(Debug, Clone)]
 pub(super) struct Environment {
-    /// The machine's own name, or the container's.
+    /// The host name of the machine or container.
     host_name: String,
-    /// In a pod of Kubernetes, where others find it only by a name that has its service in it.
+    /// Whether this is a Kubernetes pod, which other pods resolve only by a name qualified with its service.
     is_pod: bool,
 }
 
 impl Environment {
-    /// Of this process.
-    pub(super) fn here() -> Self {
+    pub(super) fn detect() -> Self {
         Environment {
             host_name: weir_cli::host_name(),
             is_pod: std::env::var_os("KUBERNETES_SERVICE_HOST").is_some(),
         }
     }
 
-    /// Why others cannot use a name that this machine may well know, and what to do.
-    fn doubt(&self, host: &str) -> Option<String> {
+    /// Returns a warning if clients cannot resolve `host`, even though this machine may.
+    fn host_name_warning(&self, host: &str) -> Option<String> {
         if host != self.host_name {
             return None;
         }
@@ -59,29 +57,30 @@ impl Environment {
     }
 }
 
-/// Warns of each address by which clients will not reach this cluster, in a line. `told`: each with the one that is listened on, and its protocol.
-pub(super) async fn warn(place: Environment, told: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
-    for (address, listens_on, protocol) in told {
+/// Logs a warning for each advertised address that does not lead to this cluster. `listeners` holds each listener's
+/// advertised address, bound address and protocol.
+pub(super) async fn warn(environment: Environment, listeners: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
+    for (address, listens_on, protocol) in listeners {
         let is_ip = address.host.parse::<IpAddr>().is_ok();
-        let mut doubt = place.doubt(&address.host);
-        if doubt.is_none() && !is_ip {
-            doubt = unknown(lookup_host((address.host.as_str(), address.port)).await);
+        let mut warning = environment.host_name_warning(&address.host);
+        if warning.is_none() && !is_ip {
+            warning = lookup_warning(lookup_host((address.host.as_str(), address.port)).await);
         }
-        // A secured listener would take the question for a stranger's.
-        if doubt.is_none() && protocol == Protocol::Plaintext && address.to_string() != listens_on.to_string() {
-            doubt = anothers(&address, cluster_id).await;
+        // A secured listener would treat the probe as an unauthenticated client.
+        if warning.is_none() && protocol == Protocol::Plaintext && address.to_string() != listens_on.to_string() {
+            warning = other_cluster_warning(&address, cluster_id).await;
         }
-        if let Some(why) = doubt {
+        if let Some(why) = warning {
             tracing::warn!(target: LOG_TARGET, "the advertised address is {address}, but {why}");
         }
     }
 }
 
-/// Whether a broker of another cluster answers at an address. None may: from here it need not be reachable.
-async fn anothers(address: &HostPort, cluster_id: &str) -> Option<String> {
+/// Returns a warning if another cluster's broker responds at `address`, which need not be reachable from here.
+async fn other_cluster_warning(address: &HostPort, cluster_id: &str) -> Option<String> {
     let options = Options {
         bootstrap: vec![address.clone()],
-        timeout: PATIENCE,
+        timeout: PROBE_TIMEOUT,
         client_id: "weir".to_owned(),
         security: Default::default(),
         on_delay: None,
@@ -97,7 +96,7 @@ async fn anothers(address: &HostPort, cluster_id: &str) -> Option<String> {
     })
 }
 
-fn unknown<T>(found: io::Result<T>) -> Option<String> {
+fn lookup_warning<T>(found: io::Result<T>) -> Option<String> {
     let error = found.err()?;
     Some(format!(
         "that host cannot be resolved from here ({error}): check --advertise or advertised.listeners"
@@ -108,30 +107,32 @@ fn unknown<T>(found: io::Result<T>) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn doubt(host_name: &str, is_pod: bool, host: &str) -> String {
+    fn warning(host_name: &str, is_pod: bool, host: &str) -> String {
         let host_name = host_name.to_owned();
-        Environment { host_name, is_pod }.doubt(host).unwrap_or_default()
+        Environment { host_name, is_pod }
+            .host_name_warning(host)
+            .unwrap_or_default()
     }
 
     #[test]
-    fn a_name_that_only_this_machine_knows_is_doubted() {
-        assert!(doubt("0123456789ab", false, "0123456789ab").contains("this container's random host name"));
-        assert!(doubt("broker-0", true, "broker-0").contains("broker-0.SERVICE:9092"));
+    fn warns_of_container_and_bare_pod_names() {
+        assert!(warning("0123456789ab", false, "0123456789ab").contains("this container's random host name"));
+        assert!(warning("broker-0", true, "broker-0").contains("broker-0.SERVICE:9092"));
         for (host_name, is_pod, host) in [
             ("broker-0", false, "broker-0"),
             ("broker-0", true, "broker-0.kafka"),
             ("0123456789ab", false, "ba9876543210"),
             ("0123456789ab", true, "localhost"),
         ] {
-            assert_eq!(doubt(host_name, is_pod, host), "");
+            assert_eq!(warning(host_name, is_pod, host), "");
         }
     }
 
     #[test]
-    fn a_host_that_is_not_found_is_doubted() {
-        assert_eq!(unknown(Ok(())), None);
+    fn warns_of_unresolvable_host() {
+        assert_eq!(lookup_warning(Ok(())), None);
         let error = io::Error::other("Name or service not known");
-        let said = unknown::<()>(Err(error)).unwrap();
+        let said = lookup_warning::<()>(Err(error)).unwrap();
         assert!(
             said.contains("cannot be resolved from here (Name or service not known): check --advertise"),
             "{said}"

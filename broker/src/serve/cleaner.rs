@@ -1,5 +1,4 @@
-//! The cleaner's threads: as many as `log.cleaner.threads` says at the moment, together no faster than
-//! `log.cleaner.io.max.bytes.per.second`.
+//! Log cleaner threads. They follow `log.cleaner.threads` and share `log.cleaner.io.max.bytes.per.second`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,15 +12,13 @@ use uuid::Uuid;
 use weir_config::{BrokerConfig, CleanerConfig};
 use weir_network::rate_limit::{LOOK, RateLimiter};
 
-/// The shortest time between two looks for a log to be cleaned, whatever `log.cleaner.backoff.ms` says: a look is not for
-/// nothing.
-const LEAST_BACKOFF: Duration = Duration::from_millis(100);
-/// Between two checks whether the controller has confirmed the settings of a round.
+/// Lower bound for `log.cleaner.backoff.ms`, because searching for a log to clean has a cost.
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+/// How often to check whether the controller has confirmed the settings of a cleaning round.
 const CONFIRMATION_POLL: Duration = Duration::from_millis(10);
-/// The most bytes of one thread's map, as in Kafka.
+/// Maximum size of one thread's offset map, as in Kafka.
 const MAX_MAP_BYTES: usize = i32::MAX as usize;
 
-/// The threads, while the broker serves.
 pub(super) struct CleanerThreads {
     shared: Arc<Shared>,
     manager: JoinHandle<()>,
@@ -30,22 +27,21 @@ pub(super) struct CleanerThreads {
 struct Shared {
     node: Arc<Node>,
     config: Arc<ArcSwap<BrokerConfig>>,
-    secret: (u64, u64),
-    is_ending: Mutex<bool>,
-    ending: Condvar,
-    pace: Mutex<RateLimiter>,
+    hash_key: (u64, u64),
+    is_stopping: Mutex<bool>,
+    stop_signal: Condvar,
+    rate_limiter: Mutex<RateLimiter>,
 }
 
 impl CleanerThreads {
-    /// Starts them.
     pub(super) fn start(node: Arc<Node>, config: Arc<ArcSwap<BrokerConfig>>) -> std::io::Result<Self> {
         let shared = Arc::new(Shared {
             node,
             config,
-            secret: Uuid::new_v4().as_u64_pair(),
-            is_ending: Mutex::new(false),
-            ending: Condvar::new(),
-            pace: Mutex::new(RateLimiter::new(Instant::now())),
+            hash_key: Uuid::new_v4().as_u64_pair(),
+            is_stopping: Mutex::new(false),
+            stop_signal: Condvar::new(),
+            rate_limiter: Mutex::new(RateLimiter::new(Instant::now())),
         });
         let managing = shared.clone();
         let manager = std::thread::Builder::new()
@@ -54,20 +50,20 @@ impl CleanerThreads {
         Ok(CleanerThreads { shared, manager })
     }
 
-    /// Ends them: each within a step.
+    /// Stops and joins the threads. Each finishes its current step first.
     pub(super) fn stop(self) {
-        *self.shared.is_ending.lock() = true;
-        self.shared.ending.notify_all();
+        *self.shared.is_stopping.lock() = true;
+        self.shared.stop_signal.notify_all();
         let _ = self.manager.join();
     }
 }
 
 impl Shared {
-    /// Keeps as many threads as are configured.
+    /// Keeps the configured number of threads running.
     fn manage(self: Arc<Self>) {
         let mut threads: Vec<Option<JoinHandle<()>>> = Vec::new();
         loop {
-            let wanted = self.wanted();
+            let wanted = self.configured_threads();
             threads.resize_with(threads.len().max(wanted), || None);
             for (number, thread) in threads.iter_mut().enumerate().take(wanted) {
                 if thread.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -85,7 +81,7 @@ impl Shared {
 
     fn spawn(self: Arc<Self>, number: usize) -> Option<JoinHandle<()>> {
         let work = move || {
-            // What fails is left to the next thread; the round's partition waits for a restart.
+            // After a panic the thread is replaced. The partition it was cleaning is skipped until the broker restarts.
             if catch_unwind(AssertUnwindSafe(|| self.work(number))).is_err() {
                 tracing::error!(number, "a log cleaner thread failed");
             }
@@ -100,14 +96,13 @@ impl Shared {
         }
     }
 
-    /// The threads that there should be.
-    fn wanted(&self) -> usize {
+    fn configured_threads(&self) -> usize {
         let cleaner = &self.config.load().node.cleaner;
         if cleaner.enable { cleaner.threads } else { 0 }
     }
 
     fn work(&self, number: usize) {
-        while number < self.wanted() && !*self.is_ending.lock() {
+        while number < self.configured_threads() && !*self.is_stopping.lock() {
             let cleaner = self.config.load().node.cleaner.clone();
             match self.node.cleaner().begin(&self.settings(&cleaner)) {
                 Some(round) => self.run(round, number),
@@ -120,9 +115,9 @@ impl Shared {
     fn back_off(&self, number: usize) {
         let began = Instant::now();
         loop {
-            let time = Duration::from_millis(self.config.load().node.cleaner.backoff_ms).max(LEAST_BACKOFF);
+            let time = Duration::from_millis(self.config.load().node.cleaner.backoff_ms).max(MIN_BACKOFF);
             let left = time.saturating_sub(began.elapsed());
-            if left.is_zero() || number >= self.wanted() || self.wait(left.min(LOOK)) {
+            if left.is_zero() || number >= self.configured_threads() || self.wait(left.min(LOOK)) {
                 return;
             }
         }
@@ -130,17 +125,17 @@ impl Shared {
 
     fn run(&self, round: CleanRound, number: usize) {
         let mut round = Some(round);
-        while let Some(at) = round.take() {
-            let Some(step) = self.wait_for_pace(number) else {
-                self.node.cleaner().abandon(at);
+        while let Some(current) = round.take() {
+            let Some(step) = self.throttle(number) else {
+                self.node.cleaner().abandon(current);
                 return;
             };
-            let (more, bytes) = self.node.cleaner().step(at, step);
-            self.pace.lock().add(bytes);
-            if more.as_ref().is_some_and(CleanRound::awaits_confirmation) {
+            let (next, bytes) = self.node.cleaner().step(current, step);
+            self.rate_limiter.lock().add(bytes);
+            if next.as_ref().is_some_and(CleanRound::awaits_confirmation) {
                 self.wait(CONFIRMATION_POLL);
             }
-            round = more;
+            round = next;
         }
     }
 
@@ -152,30 +147,30 @@ impl Shared {
             // One buffer to read, one to write.
             io_bytes: cleaner.io_buffer_size / threads / 2,
             max_decompressed: self.config.load().node.log.max_decompressed_batch_bytes,
-            secret: self.secret,
+            secret: self.hash_key,
         }
     }
 
-    /// Waits until the rate allows more; the bytes of the next step, or `None` where the thread is to end.
-    fn wait_for_pace(&self, number: usize) -> Option<u64> {
+    /// Waits for the rate limiter. Returns the byte budget of the next step, or `None` if the thread must stop.
+    fn throttle(&self, number: usize) -> Option<u64> {
         loop {
             let rate = self.config.load().node.cleaner.io_max_bytes_per_second;
-            let owed = self.pace.lock().wait(Instant::now(), rate);
-            if number >= self.wanted() || self.wait(owed.unwrap_or_default()) {
+            let delay = self.rate_limiter.lock().wait(Instant::now(), rate);
+            if number >= self.configured_threads() || self.wait(delay.unwrap_or_default()) {
                 return None;
             }
-            if owed.is_none() {
+            if delay.is_none() {
                 return Some(RateLimiter::step(rate));
             }
         }
     }
 
-    /// Waits, but no longer than the broker serves; whether it is ending.
+    /// Sleeps for `time` or until shutdown. Returns `true` on shutdown.
     fn wait(&self, time: Duration) -> bool {
-        let mut is_ending = self.is_ending.lock();
-        if !*is_ending && !time.is_zero() {
-            self.ending.wait_for(&mut is_ending, time);
+        let mut is_stopping = self.is_stopping.lock();
+        if !*is_stopping && !time.is_zero() {
+            self.stop_signal.wait_for(&mut is_stopping, time);
         }
-        *is_ending
+        *is_stopping
     }
 }

@@ -21,7 +21,7 @@ impl Collector for CommitThreadCollector {
     }
 }
 
-/// Reads how a node stands with the others.
+/// Collects leadership, replication and peer connection metrics.
 pub(super) struct ClusterCollector(pub(super) Arc<Node>);
 
 impl Collector for ClusterCollector {
@@ -46,7 +46,7 @@ impl Collector for ClusterCollector {
 impl ClusterCollector {
     fn collect_counts(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
         let (own, lacking) = (self.0.meta().node_id, self.0.standing().lacking);
-        let is_short = |it: &&PartitionStatus| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
+        let is_lagging = |it: &&PartitionStatus| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
         let help = "1 on the active controller.";
         out.gauge("weir_controller_active", help, usize::from(self.0.is_controller()));
         let help = "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.";
@@ -54,7 +54,7 @@ impl ClusterCollector {
         out.gauge("weir_metadata_confirmed", help, confirmed);
         out.gauge("weir_partitions_led", "Partitions led by this node.", led.len());
         let help = "Under-replicated partitions led by this node.";
-        let count = lacking.iter().filter(is_short).count();
+        let count = lacking.iter().filter(is_lagging).count();
         out.gauge("weir_partitions_under_replicated", help, count);
         let help = "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.";
         let count = led.iter().filter(|it| it.lacks_replicas()).count();

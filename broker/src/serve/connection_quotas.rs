@@ -1,7 +1,6 @@
 //! The connection quotas, derived from the current configuration.
 //!
-//! Invariant: what the server goes by follows every change of the properties; names of hosts are looked up when a value
-//! is set, as in Kafka.
+//! The server's quotas follow every config change. Host names are resolved when the value is set, as in Kafka.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,7 +19,7 @@ use weir_network::server::{ConnectionQuotas, Server};
 
 const LOG_TARGET: &str = "broker::serve::quotas";
 
-/// A name in `max.connections.per.ip.overrides` that has no address.
+/// A host in `max.connections.per.ip.overrides` cannot be resolved.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot resolve {host:?} in max.connections.per.ip.overrides ({source}): correct the name, or use an IP address"
@@ -30,11 +29,10 @@ pub struct UnknownHost {
     source: std::io::Error,
 }
 
-/// The quotas that a configuration sets.
-pub(super) async fn of(network: &NetworkConfig) -> Result<ConnectionQuotas, UnknownHost> {
+pub(super) async fn from_config(network: &NetworkConfig) -> Result<ConnectionQuotas, UnknownHost> {
     let mut quotas = without_overrides(network);
     for (host, limit) in &network.max_connections_per_ip_overrides {
-        let addresses = addresses(host).await.map_err(|source| UnknownHost {
+        let addresses = resolve(host).await.map_err(|source| UnknownHost {
             host: host.clone(),
             source,
         })?;
@@ -54,7 +52,7 @@ fn without_overrides(network: &NetworkConfig) -> ConnectionQuotas {
     }
 }
 
-async fn addresses(host: &str) -> std::io::Result<Vec<IpAddr>> {
+async fn resolve(host: &str) -> std::io::Result<Vec<IpAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![address.to_canonical()]);
     }
@@ -62,11 +60,11 @@ async fn addresses(host: &str) -> std::io::Result<Vec<IpAddr>> {
     Ok(found.map(|address| address.ip().to_canonical()).collect())
 }
 
-/// Notices that the configuration changed. Let it come behind [`weir_kafka::settings::LiveConfig`] among the observers.
+/// Signals config changes. It must come after [`weir_kafka::settings::LiveConfig`] in the list of observers.
 #[derive(Debug, Default)]
-pub(super) struct Watch(Notify);
+pub(super) struct ConfigWatch(Notify);
 
-impl TopicObserver for Watch {
+impl TopicObserver for ConfigWatch {
     fn opened(&self, _: &Arc<Partition>) {}
 
     fn removed(&self, _: &str, _: Uuid) {}
@@ -76,19 +74,22 @@ impl TopicObserver for Watch {
     }
 }
 
-/// Gives the server its quotas whenever the configuration changes. A name that cannot be looked up then has no limit of
-/// its own, with a warning; all others hold.
-pub(super) async fn follow<S: Service>(watch: Arc<Watch>, config: Arc<ArcSwap<BrokerConfig>>, server: Arc<Server<S>>) {
-    let mut known: Option<NetworkConfig> = None;
+/// Updates the server's quotas after each config change. Unresolvable hosts are skipped with a warning.
+pub(super) async fn apply_changes<S: Service>(
+    watch: Arc<ConfigWatch>,
+    config: Arc<ArcSwap<BrokerConfig>>,
+    server: Arc<Server<S>>,
+) {
+    let mut applied: Option<NetworkConfig> = None;
     loop {
         watch.0.notified().await;
         let network = config.load().network.clone();
-        if known.as_ref() == Some(&network) {
+        if applied.as_ref() == Some(&network) {
             continue;
         }
         let mut quotas = without_overrides(&network);
         for (host, limit) in &network.max_connections_per_ip_overrides {
-            match addresses(host).await {
+            match resolve(host).await {
                 Ok(found) => quotas
                     .per_ip_overrides
                     .extend(found.into_iter().map(|address| (address, *limit))),
@@ -102,7 +103,7 @@ pub(super) async fn follow<S: Service>(watch: Arc<Watch>, config: Arc<ArcSwap<Br
             }
         }
         server.set_quotas(quotas);
-        known = Some(network);
+        applied = Some(network);
     }
 }
 
@@ -123,14 +124,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_of_hosts_are_looked_up() {
-        let quotas = of(&network("localhost:3,10.0.0.1:5,[::ffff:10.0.0.2]:6"))
+    async fn resolves_host_names_in_overrides() {
+        let quotas = from_config(&network("localhost:3,10.0.0.1:5,[::ffff:10.0.0.2]:6"))
             .await
             .unwrap();
         let of = |address: &str| quotas.per_ip_overrides.get(&address.parse().unwrap()).copied();
         assert!(of("127.0.0.1") == Some(3) || of("::1") == Some(3), "{quotas:?}");
         assert_eq!((of("10.0.0.1"), of("10.0.0.2")), (Some(5), Some(6)));
-        let error = super::of(&network("no-such-host.invalid:1")).await.unwrap_err();
+        let error = super::from_config(&network("no-such-host.invalid:1"))
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("no-such-host.invalid"), "{error}");
     }
 }

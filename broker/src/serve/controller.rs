@@ -15,12 +15,12 @@ use weir_network::server::Server;
 /// Kafka's file with the ids of a data directory.
 const KAFKA_META: &str = "meta.properties";
 
-/// Whether the data directory was made by a standalone broker, and has joined no cluster.
+/// Whether the data directory was created by a standalone broker and has not joined a cluster.
 pub(super) fn has_standalone_data(config: &BrokerConfig) -> bool {
     // The file is plain text in an encrypted directory too.
     let text = fs::read_to_string(config.data_dir.join(META));
-    let is_of_cluster = |line: &str| line.starts_with("metadata.own=") || line.starts_with("joining=");
-    text.is_ok_and(|text| !text.lines().any(is_of_cluster))
+    let is_cluster_key = |line: &str| line.starts_with("metadata.own=") || line.starts_with("joining=");
+    text.is_ok_and(|text| !text.lines().any(is_cluster_key))
 }
 
 /// Serves admin clients on the peer port, if the node has a controller listener.
@@ -28,11 +28,11 @@ pub(super) fn serve(
     config: &BrokerConfig,
     cluster: &Cluster,
     server: &Arc<Server<impl Service>>,
-    entrances: &Authenticators,
+    authenticators: &Authenticators,
 ) {
     let listener = config.listeners.controller.as_ref();
-    if let Some(entrance) = listener.and_then(|listener| entrances.of(&listener.name)) {
-        cluster.serve_admin_clients(server.controller_listener(entrance.clone()));
+    if let Some(authenticator) = listener.and_then(|listener| authenticators.of(&listener.name)) {
+        cluster.serve_admin_clients(server.controller_listener(authenticator.clone()));
     }
 }
 
@@ -45,7 +45,7 @@ pub(super) fn write_kafka_meta(config: &BrokerConfig, node: &Node) {
         .list("process.roles")
         .iter()
         .any(|role| role == "controller");
-    let Some(place) = meta.place.filter(|_| has_role) else {
+    let Some(membership) = meta.place.filter(|_| has_role) else {
         return;
     };
     let text = format!(
@@ -53,7 +53,7 @@ pub(super) fn write_kafka_meta(config: &BrokerConfig, node: &Node) {
          directory.id={}\n",
         meta.cluster_id,
         meta.node_id,
-        topic_id::encode(place.directory)
+        topic_id::encode(membership.directory)
     );
     let path = config.data_dir.join(KAFKA_META);
     if let Err(error) = write_if_ours(&path, &text) {
@@ -61,7 +61,7 @@ pub(super) fn write_kafka_meta(config: &BrokerConfig, node: &Node) {
     }
 }
 
-/// It needs no fsync, because every start repairs it. A file of Kafka's stays as it is.
+/// Never overwrites a file written by Kafka. No fsync is needed, because every start repairs the file.
 fn write_if_ours(path: &Path, text: &str) -> io::Result<()> {
     match fs::read(path) {
         Ok(found) if found == text.as_bytes() => Ok(()),

@@ -1,4 +1,4 @@
-//! The data directories: made, locked, and opened as a node.
+//! Creates and locks the data directories, and opens the node.
 
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::fs::MetadataExt;
@@ -20,8 +20,8 @@ use super::process::descriptor_limit;
 /// Bytes kept free on the disk for the journal, offsets and deletions.
 const RESERVE_BYTES: u64 = 64 << 20;
 
-/// Refuses to found a cluster by accident. A directory that has run alone before keeps starting.
-pub(super) fn check_not_alone_by_mistake(config: &BrokerConfig) -> Result<(), ServeError> {
+/// Prevents bootstrapping a new cluster by accident. An existing standalone data directory is still accepted.
+pub(super) fn reject_accidental_standalone(config: &BrokerConfig) -> Result<(), ServeError> {
     if config.data_dir.join(META).exists() {
         return Ok(());
     }
@@ -29,7 +29,7 @@ pub(super) fn check_not_alone_by_mistake(config: &BrokerConfig) -> Result<(), Se
     refusal.map_or(Ok(()), |refusal| Err(ServeError::NotAlone(refusal)))
 }
 
-/// Those addresses of a host that belong to this machine: only they can be bound.
+/// Returns the addresses of `host` that belong to this machine, found by trying to bind them.
 fn local_addresses(host: &str) -> Vec<IpAddr> {
     let addresses = (host, 0).to_socket_addrs().into_iter().flatten();
     let local = addresses.filter(|address| UdpSocket::bind(address).is_ok());
@@ -50,9 +50,9 @@ pub(super) fn lock(config: &BrokerConfig) -> Result<DirLock, ServeError> {
     }
 }
 
-/// Locks those of the other directories that are a node's, for as long as the process lives, and answers the rest. Nothing is written
-/// where a disk is not mounted; and one that refuses is found to be offline.
-fn lock_further(dirs: Vec<&PathBuf>) -> Result<Vec<&PathBuf>, ServeError> {
+/// Locks the initialized directories in `dirs` until the process exits, and returns the others, so nothing is written
+/// to an unmounted disk's mount point. A directory with an I/O error is marked offline later.
+fn lock_extra_dirs(dirs: Vec<&PathBuf>) -> Result<Vec<&PathBuf>, ServeError> {
     let (marked, rest): (Vec<_>, Vec<_>) = dirs.into_iter().partition(|dir| dir.join(META).exists());
     for dir in marked {
         match DirLock::acquire(dir) {
@@ -64,7 +64,7 @@ fn lock_further(dirs: Vec<&PathBuf>) -> Result<Vec<&PathBuf>, ServeError> {
     Ok(rest)
 }
 
-/// For each directory the number of its filesystem, counted from 0. One that is still to be made lies on that of its parent.
+/// Returns each log directory's filesystem index, from 0. A directory that does not exist yet uses its parent's.
 fn filesystems(config: &BrokerConfig) -> Vec<usize> {
     let mut devices = Vec::new();
     let number = |dir: &PathBuf| {
@@ -80,26 +80,26 @@ fn filesystems(config: &BrokerConfig) -> Vec<usize> {
         .collect()
 }
 
-/// Who takes one of the disks would have the key.
-fn check_key_is_apart(config: &BrokerConfig) -> Result<(), KeyError> {
+/// Rejects a key file inside an additional log directory: a stolen disk would include the key.
+fn check_key_location(config: &BrokerConfig) -> Result<(), KeyError> {
     let Some(KeySource::File(file)) = &config.encryption else {
         return Ok(());
     };
-    let has_it = |dir: &PathBuf| Some(file.canonicalize().ok()?.starts_with(dir.canonicalize().ok()?));
-    match config.further_dirs.iter().any(|dir| has_it(dir) == Some(true)) {
+    let has_key = |dir: &PathBuf| Some(file.canonicalize().ok()?.starts_with(dir.canonicalize().ok()?));
+    match config.further_dirs.iter().any(|dir| has_key(dir) == Some(true)) {
         true => Err(KeyError::BesideTheData(file.clone())),
         false => Ok(()),
     }
 }
 
-/// Makes a directory, its parents as well, and makes the names of all durable.
+/// Creates a directory and its parents, and fsyncs the new directory entries.
 fn make_dir(path: &Path) -> std::io::Result<()> {
     let missing: Vec<&Path> = path
         .ancestors()
         .take_while(|it| !it.as_os_str().is_empty() && !it.exists())
         .collect();
     std::fs::create_dir_all(path)?;
-    for parent in missing.iter().filter_map(|made| made.parent()) {
+    for parent in missing.iter().filter_map(|dir| dir.parent()) {
         let parent = if parent.as_os_str().is_empty() {
             Path::new(".")
         } else {
@@ -117,7 +117,7 @@ pub(super) fn open_node(
 ) -> Result<Arc<Node>, ServeError> {
     let boot_id = std::env::var_os("WEIR_BOOT_ID_FILE").map(PathBuf::from);
     let allowed = descriptor_limit();
-    // Each has descriptors and locks of its own: none waits for another one's.
+    // Each filesystem gets its own descriptors and locks, so one cannot block another.
     let filesystems = filesystems(config);
     let count = filesystems.iter().max().map_or(1, |last| last + 1);
     let descriptors = host_limits::open_files(allowed) / count;
@@ -130,8 +130,8 @@ pub(super) fn open_node(
         None => RealDisk::new(descriptors),
     };
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-    let unmarked = lock_further(config.further_dirs.iter().collect())?;
-    check_key_is_apart(config)?;
+    let unmarked = lock_extra_dirs(config.further_dirs.iter().collect())?;
+    check_key_location(config)?;
     let disks = (0..count).map(|_| Arc::new(real()) as Arc<dyn Disk>).collect();
     let disks = encryption::for_disks(disks, &config.data_dir, config.encryption.as_ref())?;
     let disk = disks[0].clone();
@@ -150,13 +150,13 @@ pub(super) fn open_node(
         retention_interval_ms: config.node.log.retention_check_interval_ms as i64,
         max_cached_bytes: config.node.log.write_caching_flush_bytes,
     };
-    let of_further = filesystems[1..].iter().map(|&number| disks[number].clone());
+    let extra_disks = filesystems[1..].iter().map(|&number| disks[number].clone());
     let node = open.run_with(FurtherDirs {
-        dirs: config.further_dirs.iter().cloned().zip(of_further).collect(),
+        dirs: config.further_dirs.iter().cloned().zip(extra_disks).collect(),
         cordoned: config.cordoned_at_start(),
         timeout_ms: config.settings().long("log.dir.failure.timeout.ms").unsigned_abs(),
     })?;
-    lock_further(unmarked)?;
+    lock_extra_dirs(unmarked)?;
     node.set_snapshot_settings(SnapshotSettings::of(config.settings()));
     if cluster.is_none() {
         node.check_alone()?;

@@ -1,9 +1,8 @@
-//! `weir serve --ephemeral`: data that goes with its broker.
+//! `weir serve --ephemeral`: a data directory that is removed when the broker exits.
 //!
-//! Invariant: whose lock is free is nobody's. A broker holds the lock of its folder as long as it lives, and removes the
-//! folder when it stops. For one that is killed there is a guard: a process of its own that sees its standard input
-//! close, and removes the folder then. What is left where the guard was killed as well (a container, a machine) the next
-//! guard removes.
+//! Invariant: an unlocked directory is abandoned. A broker holds its directory's lock while it runs and removes the
+//! directory at shutdown. If the broker is killed, a cleanup process (the guard) sees its stdin close and removes the
+//! directory. If the guard is killed too, for example with its container, the next broker's guard does so.
 
 #[cfg(test)]
 mod tests;
@@ -20,30 +19,28 @@ use std::time::Duration;
 use rustix::fs::FsWord;
 use uuid::Uuid;
 
-/// How the folders' names begin.
-const PREFIX: &str = "weir-ephemeral-";
-/// The file in a folder that its broker has locked.
+const DIR_PREFIX: &str = "weir-ephemeral-";
+/// The lock file that the directory's broker holds.
 const LOCK: &str = "lock";
-/// Bytes that a filesystem in memory must have free to be chosen. Containers often have 64 MiB there.
+/// Minimum free space for choosing a tmpfs. Containers often have only 64 MiB there.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
-const ROOM: u64 = 1 << 30;
-/// What `statfs` calls a filesystem in memory.
+const MIN_FREE_BYTES: u64 = 1 << 30;
+/// The `statfs` magic number of tmpfs.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 const TMPFS: FsWord = 0x0102_1994;
-/// A folder without a lock file is being made, or has been left for so long.
-const MAKING: Duration = Duration::from_secs(60);
-/// Names that are tried.
-const ATTEMPTS: usize = 8;
+/// A directory without a lock file may still be being created. After this long it counts as abandoned.
+const CREATION_GRACE: Duration = Duration::from_secs(60);
+const MAX_ATTEMPTS: usize = 8;
 
-/// A folder that goes when this is dropped, or the process ends.
+/// A directory that is removed on drop or at process exit.
 #[derive(Debug)]
-pub(super) struct Folder {
+pub(super) struct EphemeralDir {
     path: PathBuf,
     _lock: File,
     guard: Option<Child>,
 }
 
-/// There is no place for the data.
+/// The ephemeral directory cannot be created.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot create a directory for --ephemeral in {}: {source}: choose a writable one with --ephemeral=DIR", .dir.display())]
 pub struct NoFolder {
@@ -51,57 +48,56 @@ pub struct NoFolder {
     source: io::Error,
 }
 
-impl Folder {
-    /// Makes one in `wanted`, or else where there is room: in memory, or in the directory for temporary files.
-    pub(super) fn make(wanted: Option<&Path>) -> Result<Self, NoFolder> {
-        let places = match wanted {
+impl EphemeralDir {
+    /// Creates the directory in `parent`. The default is a tmpfs with enough space, or else the temporary directory.
+    pub(super) fn create(parent: Option<&Path>) -> Result<Self, NoFolder> {
+        let parents = match parent {
             Some(dir) => vec![dir.to_owned()],
-            None => places(),
+            None => candidate_dirs(),
         };
-        let mut refused = None;
-        for dir in places {
-            match Self::make_in(&dir) {
+        let mut last_error = None;
+        for dir in parents {
+            match Self::create_in(&dir) {
                 Ok(folder) => return Ok(folder),
-                Err(source) => refused = Some(NoFolder { dir, source }),
+                Err(source) => last_error = Some(NoFolder { dir, source }),
             }
         }
-        Err(refused.expect("there is always the directory for temporary files"))
+        Err(last_error.expect("there is always the directory for temporary files"))
     }
 
-    fn make_in(dir: &Path) -> io::Result<Self> {
+    fn create_in(dir: &Path) -> io::Result<Self> {
         let dir = dir.canonicalize()?;
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let path = dir.join(format!("{PREFIX}{}", Uuid::new_v4().simple()));
-            match lock_new(&path) {
+            let path = dir.join(format!("{DIR_PREFIX}{}", Uuid::new_v4().simple()));
+            match create_and_lock(&path) {
                 Ok(lock) => {
-                    return Ok(Folder {
+                    return Ok(EphemeralDir {
                         path,
                         _lock: lock,
                         guard: None,
                     });
                 }
-                // Another broker took it for one that was left.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && attempts < ATTEMPTS => {}
+                // Another broker mistook the new directory for an abandoned one and removed it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && attempts < MAX_ATTEMPTS => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Where the broker keeps its data.
     pub(super) fn data_dir(&self) -> PathBuf {
         self.path.join("data")
     }
 
-    /// Starts the process that removes the folder should this one be killed.
+    /// Starts the cleanup process, which removes the directory if the broker is killed.
     pub(super) fn start_guard(&mut self) {
-        // The link works even if the file has been replaced or removed.
+        // `/proc/self/exe` works even if the binary has been replaced or removed.
         let program = match storage::host::IS_LINUX {
             true => Ok(PathBuf::from("/proc/self/exe")),
             false => weir_cli::executable::path(),
         };
-        // In a process group of its own, so that what a terminal or a script sends to the broker's does not end it.
+        // Use a separate process group, so that signals sent to the broker's group do not kill the cleanup process.
         let guard = program.and_then(|program| {
             Command::new(program)
                 .arg0("weir")
@@ -124,7 +120,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for EphemeralDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.path) {
             tracing::warn!(%error, folder = %self.path.display(), "cannot remove the ephemeral data: the next broker started with \
@@ -133,56 +129,57 @@ impl Drop for Folder {
     }
 }
 
-/// The guard: removes what others left, waits until its broker is gone, and removes the broker's folder.
-pub(super) fn guard(folder: &Path) {
+/// Runs the cleanup process: removes abandoned directories, waits for the broker to exit, then removes its directory.
+pub(super) fn run_guard(folder: &Path) {
     if let Some(dir) = folder.parent() {
-        let mut dirs = places();
+        let mut dirs = candidate_dirs();
         if !dirs.iter().any(|known| known == dir) {
             dirs.push(dir.to_owned());
         }
         dirs.iter().for_each(|dir| sweep(dir));
     }
-    // Nothing is ever written: it ends when the broker does.
+    // Nothing is written to stdin, so the read returns when the broker exits.
     let _ = io::stdin().read(&mut [0]);
-    remove_left(folder, File::lock);
+    remove_abandoned(folder, File::lock);
 }
 
-/// Makes a folder, and locks it. `NotFound` where somebody removed it before it was locked.
-fn lock_new(path: &Path) -> io::Result<File> {
+/// Creates and locks a directory. Returns `NotFound` if another process removed it before it was locked.
+fn create_and_lock(path: &Path) -> io::Result<File> {
     DirBuilder::new().mode(0o700).create(path)?;
     let lock = File::create_new(path.join(LOCK))?;
     match lock.try_lock() {
-        // Who removes a folder has its lock, so either the file has lost its name by now or it keeps it.
+        // Removal requires the lock, so the file is either already unlinked or now safe.
         Ok(()) if lock.metadata()?.nlink() > 0 => Ok(lock),
         Ok(()) | Err(TryLockError::WouldBlock) => Err(io::ErrorKind::NotFound.into()),
         Err(TryLockError::Error(error)) => Err(error),
     }
 }
 
-/// Removes the folders of brokers that are gone.
+/// Removes the directories of brokers that have exited.
 fn sweep(dir: &Path) {
     let Ok(entries) = fs::read_dir(dir) else { return };
     for entry in entries.flatten() {
-        if entry.file_name().to_string_lossy().starts_with(PREFIX) {
-            remove_left(&entry.path(), |lock| Ok(lock.try_lock()?));
+        if entry.file_name().to_string_lossy().starts_with(DIR_PREFIX) {
+            remove_abandoned(&entry.path(), |lock| Ok(lock.try_lock()?));
         }
     }
 }
 
-/// Removes a folder, if `take` gets its lock: then its broker is gone. A process that ends may close its lock last.
-fn remove_left(path: &Path, take: impl FnOnce(&File) -> io::Result<()>) {
-    // In a directory that all may write to, a name can be a link to anywhere.
+/// Removes a directory if `acquire` gets its lock, which proves that its broker exited. An exiting process may release
+/// the lock last.
+fn remove_abandoned(path: &Path, acquire: impl FnOnce(&File) -> io::Result<()>) {
+    // In a world-writable directory, the entry could be a symlink to anywhere.
     let is_own = |it: &fs::Metadata| it.is_dir() && it.uid() == rustix::process::geteuid().as_raw();
     let Some(folder) = fs::symlink_metadata(path).ok().filter(is_own) else {
         return;
     };
     let lock = match File::open(path.join(LOCK)) {
-        Ok(lock) if take(&lock).is_ok() => Some(lock),
+        Ok(lock) if acquire(&lock).is_ok() => Some(lock),
         Ok(_) => return,
-        Err(error) if error.kind() == io::ErrorKind::NotFound && is_older_than(&folder, MAKING) => None,
+        Err(error) if error.kind() == io::ErrorKind::NotFound && is_older_than(&folder, CREATION_GRACE) => None,
         Err(_) => return,
     };
-    // What cannot be removed now, the next guard tries again.
+    // On failure, the next cleanup process retries.
     let _ = fs::remove_dir_all(path);
     drop(lock);
 }
@@ -194,26 +191,26 @@ fn is_older_than(file: &fs::Metadata, age: Duration) -> bool {
         .is_some_and(|elapsed| elapsed > age)
 }
 
-/// Where a folder can be, the best first.
-fn places() -> Vec<PathBuf> {
+/// Returns the candidate parent directories, in order of preference.
+fn candidate_dirs() -> Vec<PathBuf> {
     let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
     [Some(PathBuf::from("/dev/shm")), runtime]
         .into_iter()
         .flatten()
-        .filter(|dir| is_memory_with_room(dir))
+        .filter(|dir| is_usable_tmpfs(dir))
         .chain([std::env::temp_dir()])
         .collect()
 }
 
 #[cfg(not(all(target_os = "linux", not(weir_portable))))]
-fn is_memory_with_room(_: &Path) -> bool {
+fn is_usable_tmpfs(_: &Path) -> bool {
     false
 }
 
 #[cfg(all(target_os = "linux", not(weir_portable)))]
-fn is_memory_with_room(dir: &Path) -> bool {
-    rustix::fs::statfs(dir).is_ok_and(|told| {
-        let free = told.f_bavail.saturating_mul(told.f_bsize as u64);
-        told.f_type == TMPFS && free >= ROOM
+fn is_usable_tmpfs(dir: &Path) -> bool {
+    rustix::fs::statfs(dir).is_ok_and(|stats| {
+        let free = stats.f_bavail.saturating_mul(stats.f_bsize as u64);
+        stats.f_type == TMPFS && free >= MIN_FREE_BYTES
     })
 }

@@ -1,4 +1,4 @@
-//! Why the broker does not start, in words that say what to do.
+//! Startup errors. Their messages say how to fix the problem.
 
 use std::path::PathBuf;
 
@@ -13,34 +13,32 @@ use weir_network::traces::TraceError;
 
 use super::{connection_quotas, ephemeral};
 
-/// Why the broker does not start.
+/// An error that prevents the broker from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// Never returned; kept for source compatibility.
     #[error("`weir serve` does not support this system")]
     OtherSystem,
-    /// The configuration.
+    /// The configuration cannot be loaded.
     #[error(transparent)]
     Config(#[from] LoadError),
-    /// The log settings.
+    /// The log filter is invalid.
     #[error("{from}: {problem}")]
     Log {
-        /// The flag or variable that sets it.
+        /// The flag or environment variable that set the filter.
         from: &'static str,
-        /// What is wrong.
+        /// Why the filter was rejected.
         problem: String,
     },
-    /// The settings are for one of several brokers, but make this one join none.
+    /// The settings describe a multi-broker cluster, but this broker would start standalone.
     #[error("{0}")]
     NotAlone(String),
-    /// A socket.
+    /// A listen address cannot be bound.
     #[error("cannot listen on {address}: {source}: {}choose another with {flag}", in_use_hint(.source))]
     Listen {
-        /// The address.
         address: String,
-        /// The flag that sets it.
+        /// The flag that sets the address.
         flag: &'static str,
-        /// The system's answer.
         source: std::io::Error,
     },
     /// The data directory cannot be written.
@@ -49,49 +47,44 @@ pub enum ServeError {
          --data-dir",
         rustix::process::geteuid().as_raw()
     )]
-    DataDir {
-        /// The directory.
-        path: PathBuf,
-        /// The system's answer.
-        source: std::io::Error,
-    },
-    /// The file of the audit log.
+    DataDir { path: PathBuf, source: std::io::Error },
+    /// The audit log file cannot be opened.
     #[error("cannot write the audit log to {0}: {1}: choose another file with weir.audit.to")]
     Audit(PathBuf, std::io::Error),
-    /// The folder of `--ephemeral`.
+    /// The directory for `--ephemeral` cannot be created.
     #[error(transparent)]
     Ephemeral(#[from] ephemeral::NoFolder),
-    /// Another process has the data directory.
+    /// Another process has locked the data directory.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// The key of the data directory.
+    /// The data directory's encryption key is unusable.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A host in the limits of connections.
+    /// A host in the per-IP connection limits cannot be resolved.
     #[error(transparent)]
     Host(#[from] connection_quotas::UnknownHost),
-    /// A listener's TLS or login.
+    /// A listener's TLS or SASL settings are invalid.
     #[error(transparent)]
     Entrance(#[from] AuthenticatorError),
-    /// Where traces are to go.
+    /// The trace exporter cannot be started.
     #[error(transparent)]
     Traces(#[from] TraceError),
-    /// The remote store of tiered storage.
+    /// The remote store for tiered storage is unusable.
     #[error("cannot use weir.remote.store: {0}")]
     RemoteStore(String),
-    /// The node.
+    /// The node cannot be opened.
     #[error(transparent)]
     Node(#[from] StartError),
-    /// The cluster.
+    /// The node cannot join or connect to its cluster.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The user of `--admin-user`.
+    /// The `--admin-user` cannot be created.
     #[error(transparent)]
     FirstUser(#[from] users::first::FirstUserError),
     /// The broker could not be registered in the metadata.
     #[error("cannot register this broker in the cluster's metadata: {0}")]
     Register(String),
-    /// Threads or the runtime.
+    /// A thread or the async runtime cannot be started.
     #[error("cannot start threads: {0}")]
     Threads(std::io::Error),
 }

@@ -1,7 +1,7 @@
 //! Restricts file permissions once the metadata may hold secrets: password hashes and sensitive settings.
 //!
-//! The metadata's directories are closed, and whatever the process makes from then on is its user's alone, such as a replica of the
-//! metadata that another node sends. A broker without security leaves modes as they are.
+//! The metadata directories become owner-only, and the umask does the same for new files, such as a metadata replica
+//! received from another node. A broker without security leaves permissions unchanged.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -19,27 +19,27 @@ use weir_config::{BrokerConfig, is_secret};
 
 const LOG_TARGET: &str = "broker::serve::private";
 
-/// Before the node is opened: where the settings say that there will be secrets.
-pub(super) fn at_start(config: &BrokerConfig) {
+/// Restricts permissions before the node is opened, if the settings imply that there will be secrets.
+pub(super) fn restrict_at_start(config: &BrokerConfig) {
     let is_secured = config
         .listeners
         .clients
         .iter()
         .any(|it| it.protocol != Protocol::Plaintext);
     if is_secured || config.users.admin.is_some() {
-        close(&config.data_dir);
+        restrict(&config.data_dir);
     }
 }
 
-/// On any other broker: when it has its first user, link or secret setting.
-pub(super) async fn with_first_user(node: Arc<Node>, data_dir: PathBuf) {
+/// Restricts permissions once the metadata has its first user, link or secret setting.
+pub(super) async fn restrict_on_first_secret(node: Arc<Node>, data_dir: PathBuf) {
     let mut applied = node.applied();
     while !has_secrets(&node.image()) {
         if applied.changed().await.is_err() {
             return;
         }
     }
-    let _ = tokio::task::spawn_blocking(move || close(&data_dir)).await;
+    let _ = tokio::task::spawn_blocking(move || restrict(&data_dir)).await;
 }
 
 fn has_secrets(image: &Image) -> bool {
@@ -57,16 +57,16 @@ fn has_secrets(image: &Image) -> bool {
     !image.credentials().is_empty() || image.resource_count(ResourceType::Link) > 0 || names.any(is_secret)
 }
 
-fn close(data_dir: &Path) {
+fn restrict(data_dir: &Path) {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    if let Err(error) = close_directories(data_dir) {
+    if let Err(error) = restrict_metadata_dirs(data_dir) {
         let dir = data_dir.display();
         tracing::warn!(target: LOG_TARGET, %error, "other users of this machine may be able to read credentials: run `chmod 700 {dir}`");
     }
 }
 
-/// Those that were put aside, too.
-fn close_directories(data_dir: &Path) -> io::Result<()> {
+/// Also covers metadata directories that were renamed and set aside.
+fn restrict_metadata_dirs(data_dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(data_dir)? {
         let entry = entry?;
         if entry.file_name().to_string_lossy().contains(CLUSTER_METADATA_TOPIC) {

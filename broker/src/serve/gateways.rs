@@ -17,99 +17,99 @@ use weir_network::internal_client::InternalClient;
 use weir_network::server::Server;
 use weir_registry::Registry;
 
-use super::listen::{self, Bound};
+use super::listen::{self, BoundListener};
 
-/// What the gateways need. No listener accepts connections yet.
-pub(super) struct Doors<'a> {
+/// Dependencies for starting the gateways, which happens before any listener accepts connections.
+pub(super) struct Gateways<'a> {
     pub(super) config: &'a BrokerConfig,
     pub(super) context: &'a Arc<Context>,
     pub(super) server: &'a Arc<Server<Api>>,
     pub(super) tables: &'a Arc<Tables>,
-    pub(super) rights: &'a Arc<TableAuthorizer>,
-    pub(super) listeners: &'a [Bound],
-    /// Where the admin listener is.
+    pub(super) authorizer: &'a Arc<TableAuthorizer>,
+    pub(super) listeners: &'a [BoundListener],
+    /// The admin listener's address.
     pub(super) admin: SocketAddr,
 }
 
-impl Doors<'_> {
-    /// Opens them for clients and for other nodes. Answers the paths that the admin listener gets.
+impl Gateways<'_> {
+    /// Starts the gateways for clients and other nodes. Returns the admin listener's routes.
     pub(super) fn open(&self) -> Router {
-        let Doors {
+        let Gateways {
             config,
             context,
             server,
             tables,
-            rights,
+            authorizer,
             ..
         } = *self;
         server.set_admin(self.admin);
-        let inside = self.inside();
-        let registry = Registry::new(context, inside.clone());
+        let client = self.internal_client();
+        let registry = Registry::new(context, client.clone());
         let _ = context.registry.set(registry.clone());
         let _ = context.tables.set(Arc::downgrade(tables));
         tables.set_value_check(registry.clone());
-        let admin_paths = self.admin_paths(&registry, &inside);
+        let admin_paths = self.admin_routes(&registry, &client);
         let sql = Arc::new(Sql::new(
             &config.doors,
             tables.clone(),
-            rights.clone(),
-            inside.clone(),
+            authorizer.clone(),
+            client.clone(),
             registry,
         ));
         if config.doors.postgres {
             server.open_postgres(Arc::new(Postgres(sql.clone())));
         }
         if config.doors.http || config.doors.grpc {
-            self.open_http(sql, inside);
+            self.open_http(sql, client);
         }
         if config.doors.redis {
             self.open_redis();
         }
         if let Some(cluster) = &context.cluster {
-            let door = server.clone();
-            cluster.serve_tables(tables, move |stream, session| door.take(stream, session));
+            let target = server.clone();
+            cluster.serve_tables(tables, move |stream, session| target.take(stream, session));
         }
         admin_paths
     }
 
-    /// The broker's way to its own cluster.
-    pub(super) fn inside(&self) -> Arc<InternalClient> {
-        let door = self.server.clone();
+    /// Returns a client for the broker's own cluster.
+    pub(super) fn internal_client(&self) -> Arc<InternalClient> {
+        let target = self.server.clone();
         InternalClient::new(self.config.node_id, self.context.cluster.clone(), move |stream| {
-            door.take(stream, None)
+            target.take(stream, None)
         })
     }
 
-    fn admin_paths(&self, registry: &Arc<Registry>, inside: &Arc<InternalClient>) -> Router {
-        // They show data to whoever may use a client listener, and this node does not know who that is.
+    fn admin_routes(&self, registry: &Arc<Registry>, client: &Arc<InternalClient>) -> Router {
+        // Access to these routes depends on the client listeners, which a controller-only node does not know.
         if self.config.is_controller_only() {
             return Router::new();
         }
-        let is_wished = self.config.doors.is_registry_open;
-        let is_open = !self.context.access.is_on() && listen::is_registry_open(self.listeners, self.admin, is_wished);
+        let is_opted_in = self.config.doors.is_registry_open;
+        let is_open = !self.context.access.is_on() && listen::is_registry_open(self.listeners, self.admin, is_opted_in);
         let console = Console::new(
             self.config,
             self.context.clone(),
-            inside.clone(),
-            self.guard(),
+            client.clone(),
+            self.http_guard(),
             self.admin,
         );
-        weir_registry::router(registry.clone(), self.guard(), is_open).merge(console.router())
+        weir_registry::router(registry.clone(), self.http_guard(), is_open).merge(console.router())
     }
 
-    /// Also gRPC, which shares its table service.
-    fn open_http(&self, sql: Arc<Sql>, inside: Arc<InternalClient>) {
+    /// Starts the HTTP and gRPC gateways, which share one table service.
+    fn open_http(&self, sql: Arc<Sql>, client: Arc<InternalClient>) {
         let http = Http::new(
             self.context.node.clone(),
             self.tables.clone(),
-            self.guard(),
-            self.rights.clone(),
+            self.http_guard(),
+            self.authorizer.clone(),
             self.config.topics.auto_create_topics_enable,
             self.admin,
             self.context.cluster.clone(),
             sql,
         );
-        let http = Arc::new(http.remembering(inside));
+        let http = Arc::new(http.remembering(client));
         if self.config.doors.grpc {
             self.server.open_grpc(Arc::new(http.grpc()), http.clone());
         }
@@ -122,13 +122,13 @@ impl Doors<'_> {
         self.server.open_redis(Arc::new(Redis::new(
             self.context.node.clone(),
             self.tables.clone(),
-            self.rights.clone(),
+            self.authorizer.clone(),
             self.config.topics.auto_create_topics_enable,
             self.context.cluster.clone(),
         )));
     }
 
-    fn guard(&self) -> Guard {
-        listen::guard(self.config, self.listeners)
+    fn http_guard(&self) -> Guard {
+        listen::http_guard(self.config, self.listeners)
     }
 }

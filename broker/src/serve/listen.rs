@@ -1,4 +1,4 @@
-//! The listeners for clients: binds them, and tells the metadata where clients reach this broker by each.
+//! Binds the client listeners and registers their advertised addresses in the metadata.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ use super::ServeError;
 use super::sockets::{SocketOptions, bind};
 
 /// A listener with its sockets.
-pub(super) struct Bound {
+pub(super) struct BoundListener {
     pub(super) name: Arc<str>,
     pub(super) protocol: Protocol,
-    /// Where it listens: of several addresses the first.
+    /// The bound address, or the first if there are several.
     pub(super) address: SocketAddr,
-    /// What its clients are told, with the port that it really has.
+    /// The advertised address, with port 0 replaced by the bound port.
     pub(super) advertised: HostPort,
     sockets: Vec<TcpListener>,
 }
 
 /// Binds all listeners for clients.
-pub(super) async fn bind_all(config: &BrokerConfig) -> Result<Vec<Bound>, ServeError> {
-    let options = SocketOptions::of(config);
+pub(super) async fn bind_all(config: &BrokerConfig) -> Result<Vec<BoundListener>, ServeError> {
+    let options = SocketOptions::from_config(config);
     let clients = &config.listeners.clients;
     let setting = if clients.len() > 1 {
         "the listeners setting"
@@ -43,12 +43,12 @@ pub(super) async fn bind_all(config: &BrokerConfig) -> Result<Vec<Bound>, ServeE
     let mut all = Vec::with_capacity(clients.len());
     let origin = config.settings().origin("listeners");
     for listener in clients {
-        let sockets = bind(&to_bind(&listener.listen, &origin), setting, &options).await?;
+        let sockets = bind(&bind_address(&listener.listen, &origin), setting, &options).await?;
         let mut advertised = listener.advertised.clone();
         if advertised.port == 0 {
             advertised.port = sockets.address.port();
         }
-        all.push(Bound {
+        all.push(BoundListener {
             name: listener.name.as_str().into(),
             protocol: listener.protocol,
             address: sockets.address,
@@ -59,9 +59,8 @@ pub(super) async fn bind_all(config: &BrokerConfig) -> Result<Vec<Bound>, ServeE
     Ok(all)
 }
 
-/// What to listen on for an address. Where nothing is set that is both addresses of `localhost`: some of this machine's clients look
-/// for it at `::1` alone.
-fn to_bind(address: &HostPort, origin: &Origin) -> HostPort {
+/// The default binds both addresses of `localhost`, because some local clients try only `::1`.
+fn bind_address(address: &HostPort, origin: &Origin) -> HostPort {
     let mut address = address.clone();
     if *origin == Origin::Default {
         "localhost".clone_into(&mut address.host);
@@ -69,7 +68,7 @@ fn to_bind(address: &HostPort, origin: &Origin) -> HostPort {
     address
 }
 
-/// What all connections may use.
+/// Returns the resource limits for connections.
 pub(super) fn limits(config: &BrokerConfig) -> Limits {
     let network = &config.network;
     Limits {
@@ -85,8 +84,8 @@ pub(super) fn limits(config: &BrokerConfig) -> Limits {
     }
 }
 
-/// The names of this server, and the pages that may ask it.
-pub(super) fn guard(config: &BrokerConfig, listeners: &[Bound]) -> Guard {
+/// Returns the allowed `Host` and `Origin` values for HTTP requests.
+pub(super) fn http_guard(config: &BrokerConfig, listeners: &[BoundListener]) -> Guard {
     let own = listeners.iter().map(|listener| listener.advertised.host.clone());
     Guard {
         hosts: own.chain(config.doors.allowed_hosts.iter().cloned()).collect(),
@@ -94,24 +93,26 @@ pub(super) fn guard(config: &BrokerConfig, listeners: &[Bound]) -> Guard {
     }
 }
 
-/// Whether who reaches the admin listener at this address may use the schema registry without a login: he comes in so at one of
-/// these listeners, too. Beyond loopback that has to be wished, for a port of metrics is often open to more than the clients' are.
-pub(super) fn is_registry_open(listeners: &[Bound], admin: SocketAddr, is_wished: bool) -> bool {
-    let is_reached = |listener: &Bound| admin.ip().is_loopback() || is_wished && !listener.address.ip().is_loopback();
+/// Whether the admin listener serves the schema registry without authentication. It does if its clients can also reach
+/// a plaintext listener. Beyond loopback this needs an opt-in, because a metrics port is often more exposed than client
+/// ports.
+pub(super) fn is_registry_open(listeners: &[BoundListener], admin: SocketAddr, opted_in: bool) -> bool {
+    let is_reached =
+        |listener: &BoundListener| admin.ip().is_loopback() || opted_in && !listener.address.ip().is_loopback();
     listeners
         .iter()
         .any(|listener| listener.protocol == Protocol::Plaintext && is_reached(listener))
 }
 
-impl Bound {
+impl BoundListener {
     /// The controller listener of a controller-only node. Its socket is the peer port's.
-    pub(super) fn of_controller(config: &BrokerConfig, cluster: &Cluster) -> Option<Self> {
+    pub(super) fn for_controller(config: &BrokerConfig, cluster: &Cluster) -> Option<Self> {
         let listener = config
             .listeners
             .controller
             .as_ref()
             .filter(|_| config.is_controller_only())?;
-        Some(Bound {
+        Some(BoundListener {
             name: listener.name.as_str().into(),
             protocol: listener.protocol,
             address: cluster.local_address().ok()?,
@@ -120,18 +121,18 @@ impl Bound {
         })
     }
 
-    /// Accepts connections from now on.
-    pub(super) fn serve(self, server: &Arc<Server<impl Service>>, entrances: &Authenticators) {
-        let entrance = entrances.of(&self.name).expect("every listener has one");
+    /// Starts accepting connections.
+    pub(super) fn serve(self, server: &Arc<Server<impl Service>>, authenticators: &Authenticators) {
+        let authenticator = authenticators.of(&self.name).expect("every listener has one");
         for socket in self.sockets {
-            server.listen(socket, entrance.clone());
+            server.listen(socket, authenticator.clone());
         }
     }
 }
 
-/// What this broker says of itself to the metadata.
-pub(super) fn registration(config: &BrokerConfig, listeners: &[Bound]) -> Registration {
-    let endpoint = |listener: &Bound| BrokerEndpoint {
+/// Returns this broker's registration for the cluster metadata.
+pub(super) fn registration(config: &BrokerConfig, listeners: &[BoundListener]) -> Registration {
+    let endpoint = |listener: &BoundListener| BrokerEndpoint {
         name: listener.name.to_string(),
         host: listener.advertised.host.clone(),
         port: listener.advertised.port,
@@ -145,8 +146,12 @@ pub(super) fn registration(config: &BrokerConfig, listeners: &[Bound]) -> Regist
     }
 }
 
-/// Puts the broker's addresses into the metadata, if they are not there as they are.
-pub(super) async fn register(node: &Arc<Node>, config: &BrokerConfig, listeners: &[Bound]) -> Result<(), ServeError> {
+/// Registers the broker's endpoints in the metadata, unless they are unchanged.
+pub(super) async fn register(
+    node: &Arc<Node>,
+    config: &BrokerConfig,
+    listeners: &[BoundListener],
+) -> Result<(), ServeError> {
     let error = |error: &dyn std::fmt::Display| ServeError::Register(error.to_string());
     let registration = registration(config, listeners);
     let proposal = node
@@ -164,12 +169,12 @@ pub(super) async fn register(node: &Arc<Node>, config: &BrokerConfig, listeners:
 
 #[cfg(test)]
 mod tests {
-    use super::{HostPort, Origin, to_bind};
+    use super::{HostPort, Origin, bind_address};
 
     #[test]
-    fn only_the_default_is_more_than_its_address() {
+    fn only_default_address_expands_to_localhost() {
         let address: HostPort = "127.0.0.1:9092".parse().unwrap();
-        assert_eq!(to_bind(&address, &Origin::Default).to_string(), "localhost:9092");
-        assert_eq!(to_bind(&address, &Origin::Flag("--listen")), address);
+        assert_eq!(bind_address(&address, &Origin::Default).to_string(), "localhost:9092");
+        assert_eq!(bind_address(&address, &Origin::Flag("--listen")), address);
     }
 }

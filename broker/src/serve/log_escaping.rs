@@ -11,7 +11,7 @@ use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
 
-fn is_text(character: char) -> bool {
+fn is_printable(character: char) -> bool {
     let is_mark = matches!(
         character,
         '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
@@ -19,7 +19,7 @@ fn is_text(character: char) -> bool {
     !character.is_control() && !is_mark
 }
 
-/// The fields of the format for people: the message, then `name=value`.
+/// Formats the fields of a human-readable log line: the message, then `name=value`.
 pub(super) fn fields() -> impl for<'w> FormatFields<'w> + Send + Sync + 'static {
     debug_fn(field).delimited(" ")
 }
@@ -41,8 +41,8 @@ struct Escaping<'a, 'w>(&'a mut Writer<'w>);
 
 impl fmt::Write for Escaping<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        for part in text.split_inclusive(|character| !is_text(character)) {
-            match part.chars().next_back().filter(|last| !is_text(*last)) {
+        for part in text.split_inclusive(|character| !is_printable(character)) {
+            match part.chars().next_back().filter(|last| !is_printable(*last)) {
                 None => self.0.write_str(part)?,
                 Some(last) => {
                     self.0.write_str(&part[..part.len() - last.len_utf8()])?;
@@ -54,19 +54,22 @@ impl fmt::Write for Escaping<'_, '_> {
     }
 }
 
-/// Writes lines of JSON, in which only the first 32 control characters are escaped, to standard error.
+/// Escapes JSON log lines further: the JSON encoder escapes only the first 32 control characters.
 #[derive(Debug)]
 pub(super) struct Json<W>(pub(super) W);
 
 impl<W: Write> Write for Json<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let is_plain = |text: &str| text.chars().all(|character| is_text(character) || character == '\n');
+        let is_plain = |text: &str| {
+            text.chars()
+                .all(|character| is_printable(character) || character == '\n')
+        };
         match std::str::from_utf8(line) {
             Ok(text) if !is_plain(text) => {
                 let mut escaped = String::with_capacity(text.len() + 16);
                 for character in text.chars() {
-                    // All of them stand within strings, and in the first 65,536.
-                    match is_text(character) || character == '\n' {
+                    // These characters occur only inside JSON strings, and all fit in four hex digits.
+                    match is_printable(character) || character == '\n' {
                         true => escaped.push(character),
                         false => _ = write!(escaped, "\\u{:04x}", u32::from(character)),
                     }
@@ -111,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn for_people_it_is_one_line_of_text() {
+    fn human_format_escapes_control_characters() {
         let lines = Lines::default();
         let to = lines.clone();
         let subscriber = tracing_subscriber::fmt()
@@ -127,14 +130,14 @@ mod tests {
     }
 
     #[test]
-    fn json_stays_json() {
+    fn json_format_stays_valid_after_escaping() {
         let lines = Lines::default();
         let to = lines.clone();
         let subscriber = tracing_subscriber::fmt().json().with_writer(move || Json(to.clone()));
         tracing::subscriber::with_default(subscriber.finish(), log);
         let text = String::from_utf8(lines.0.lock().clone()).unwrap();
         assert_eq!(text.lines().count(), 1);
-        assert!(text.trim_end().chars().all(is_text), "{text}");
+        assert!(text.trim_end().chars().all(is_printable), "{text}");
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(
             [&value["fields"]["text"], &value["fields"]["shown"]],

@@ -1,4 +1,4 @@
-//! Logs go to standard error, for people or as JSON.
+//! Logging to standard error, in human-readable or JSON format.
 
 use std::io::IsTerminal;
 
@@ -9,14 +9,14 @@ use weir_kafka::loggers::Loggers;
 
 use super::log_escaping;
 
-/// Puts another filter in force.
+/// Replaces the active log filter.
 type Reload = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>;
 
-/// Starts logging; `directives` is a level or directives as in `info,broker=debug`. What is answered changes them.
+/// Starts logging with a level or directives such as `info,broker=debug`. Returns a handle for changing the levels.
 pub(super) fn start(directives: &str, format: LogFormat) -> Result<Loggers, String> {
     let filter = parse(directives)?;
     let builder = tracing_subscriber::fmt()
-        // What cannot be written is lost; to say so on standard error would panic where that is full or closed.
+        // Ignore write errors: reporting them on a full or closed stderr would panic.
         .log_internal_errors(false);
     let started = match format {
         LogFormat::Human => {
@@ -46,8 +46,7 @@ fn reload<S: 'static>(handle: reload::Handle<EnvFilter, S>) -> Reload {
     Box::new(move |filter| handle.reload(filter))
 }
 
-/// The directives of a filter. A bare word that is no level would count as the name of a module, and leave all others
-/// silent: it is a mistyped level.
+/// Rejects a bare word that is not a level: it would be read as a module name and silence all other modules.
 fn parse(filter: &str) -> Result<EnvFilter, String> {
     let is_bare_word = |directive: &str| directive.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let mut directives = filter
@@ -67,7 +66,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn a_word_that_is_no_level_is_refused() {
+    fn rejects_unknown_log_level() {
         for good in [
             "info",
             "DEBUG",

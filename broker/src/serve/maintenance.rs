@@ -20,54 +20,58 @@ use weir_kafka::users;
 
 const LOG_TARGET: &str = "broker::serve::chores";
 
-/// How often the node looks for what is due.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
-/// How often rows are deleted that have ended.
-const ENDING_INTERVAL: Duration = Duration::from_secs(1);
-/// How often is tried again what the disk has refused.
+/// How often expired rows are deleted.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often failed disk operations are retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Between two looks whether there are enough brokers for the replicas of internal topics.
-const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
-/// Into how many portions the scrub's rate is cut.
+/// How often to check whether there are enough brokers to add replicas to internal topics.
+const ADD_REPLICAS_INTERVAL: Duration = Duration::from_secs(1);
+/// The scrubber's bytes per second are split into this many steps.
 const SCRUBS_PER_SECOND: u64 = 10;
-/// At least so long it leaves the disk alone after each.
+/// Minimum pause after each scrub step.
 const SCRUB_PAUSE: Duration = Duration::from_millis(1);
 
 /// The background maintenance tasks.
 pub(super) struct Maintenance {
     node: Arc<Node>,
-    ending: watch::Sender<bool>,
-    /// Those that a stop waits for.
+    shutdown: watch::Sender<bool>,
+    /// The tasks that shutdown waits for.
     awaited: [JoinHandle<()>; 4],
 }
 
 impl Maintenance {
     pub(super) fn start(config: &Arc<BrokerConfig>, context: &Context, tables: &Arc<Tables>) -> Self {
         let node = context.node.clone();
-        let ending = watch::Sender::new(false);
+        let shutdown = watch::Sender::new(false);
         let housekeeping = tokio::spawn(housekeep(
             node.clone(),
             context.coordinators.clone(),
-            ending.subscribe(),
+            shutdown.subscribe(),
         ));
-        let retries = tokio::spawn(now_and_then(
+        let retries = tokio::spawn(run_periodically(
             node.clone(),
             RETRY_INTERVAL,
-            ending.subscribe(),
+            shutdown.subscribe(),
             Node::retry_refused,
         ));
         if config.users.tokens.is_some() {
-            let each = Duration::from_millis(config.users.token_check_interval_ms);
-            tokio::spawn(now_and_then(
+            let period = Duration::from_millis(config.users.token_check_interval_ms);
+            tokio::spawn(run_periodically(
                 node.clone(),
-                each,
-                ending.subscribe(),
+                period,
+                shutdown.subscribe(),
                 users::remove_expired_tokens,
             ));
         }
-        let tables_kept = tokio::spawn(housekeep_tables(tables.clone(), ending.subscribe()));
-        if let Some(each) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
-            tokio::spawn(now_and_then(node.clone(), each, ending.subscribe(), Node::return_leads));
+        let table_task = tokio::spawn(housekeep_tables(tables.clone(), shutdown.subscribe()));
+        if let Some(period) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
+            tokio::spawn(run_periodically(
+                node.clone(),
+                period,
+                shutdown.subscribe(),
+                Node::return_leads,
+            ));
         }
         if context.cluster.is_some() {
             let wants_tie_breakers = config.settings().bool("weir.tie.breakers.enable");
@@ -75,31 +79,36 @@ impl Maintenance {
             let grow = move |node: &Node| {
                 node.add_seeded_replicas(wants_tie_breakers);
                 let settings = controller_settings(&config.load(), &node.image());
-                let [replicas, of_transactions, of_shares] =
+                let [replicas, txn_replicas, share_replicas] =
                     [settings.offsets_topic, settings.transaction_topic, settings.share_topic]
                         .map(|it| it.replication_factor);
                 node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
-                node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
-                node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], of_shares);
+                node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], txn_replicas);
+                node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], share_replicas);
                 weir_registry::grow(node, replicas);
                 if wants_tie_breakers {
                     let schemas = weir_registry::is_ours(&node.image()).then_some(weir_registry::TOPIC);
                     node.maintain_tie_breakers(&Vec::from_iter(INTERNAL_TOPICS.into_iter().chain(schemas)));
                 }
             };
-            tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
+            tokio::spawn(run_periodically(
+                node.clone(),
+                ADD_REPLICAS_INTERVAL,
+                shutdown.subscribe(),
+                grow,
+            ));
         }
-        let scrub = tokio::spawn(scrub(node.clone(), config.clone(), ending.subscribe()));
+        let scrub = tokio::spawn(scrub(node.clone(), config.clone(), shutdown.subscribe()));
         Maintenance {
             node,
-            ending,
-            awaited: [housekeeping, retries, tables_kept, scrub],
+            shutdown,
+            awaited: [housekeeping, retries, table_task, scrub],
         }
     }
 
-    /// The pass that runs ends, and no other begins: then the node can be stopped.
-    pub(super) async fn end(self) {
-        self.ending.send_replace(true);
+    /// Waits for running maintenance passes and starts no new ones. The node can be stopped afterwards.
+    pub(super) async fn stop(self) {
+        self.shutdown.send_replace(true);
         self.node.begin_end();
         for task in self.awaited {
             let _ = task.await;
@@ -107,7 +116,7 @@ impl Maintenance {
     }
 }
 
-/// Does what is due for the node alone, until it is registered: its groups need their clock to find their leaders.
+/// Runs the node's housekeeping until it is registered, because its Raft groups need ticks to elect leaders.
 pub(super) async fn housekeep_node(node: Arc<Node>) {
     let mut interval = tokio::time::interval(HOUSEKEEPING_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -118,9 +127,9 @@ pub(super) async fn housekeep_node(node: Arc<Node>) {
     }
 }
 
-/// One blocking thread keeps the time itself: a timer that starts a blocking task wakes several threads, which was most of an idle
-/// broker's CPU time.
-async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut ending: watch::Receiver<bool>) {
+/// Loops on one blocking thread. A timer that spawns a blocking task wakes several threads, which would dominate an
+/// idle broker's CPU time.
+async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut shutdown: watch::Receiver<bool>) {
     // The loop ends when the sender is dropped, also with this task at the runtime's shutdown.
     let (running, stopped) = mpsc::channel::<()>();
     let work = tokio::task::spawn_blocking(move || {
@@ -138,36 +147,36 @@ async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut ending:
             }
         }
     });
-    _ = ending.wait_for(|ending| *ending).await;
+    _ = shutdown.wait_for(|shutdown| *shutdown).await;
     drop(running);
     _ = work.await;
 }
 
-/// Does something again and again. Apart from the housekeeping, which must not wait for a disk that fails.
-async fn now_and_then(
+/// Runs `task` periodically, separately from housekeeping, which must not block on a failing disk.
+async fn run_periodically(
     node: Arc<Node>,
-    each: Duration,
-    mut ending: watch::Receiver<bool>,
-    act: impl Fn(&Node) + Clone + Send + 'static,
+    period: Duration,
+    mut shutdown: watch::Receiver<bool>,
+    task: impl Fn(&Node) + Clone + Send + 'static,
 ) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(each) => {}
-            _ = ending.wait_for(|ending| *ending) => return,
+            () = tokio::time::sleep(period) => {}
+            _ = shutdown.wait_for(|shutdown| *shutdown) => return,
         }
-        let (node, act) = (node.clone(), act.clone());
-        if let Err(error) = tokio::task::spawn_blocking(move || act(&node)).await {
+        let (node, task) = (node.clone(), task.clone());
+        if let Err(error) = tokio::task::spawn_blocking(move || task(&node)).await {
             tracing::error!(target: LOG_TARGET, %error, "a periodic maintenance task failed");
         }
     }
 }
 
-/// Does for tables what is due.
-async fn housekeep_tables(tables: Arc<Tables>, mut ending: watch::Receiver<bool>) {
+/// Periodically deletes expired rows and completes pending table transactions.
+async fn housekeep_tables(tables: Arc<Tables>, mut shutdown: watch::Receiver<bool>) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(ENDING_INTERVAL) => {}
-            _ = ending.wait_for(|ending| *ending) => return,
+            () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
+            _ = shutdown.wait_for(|shutdown| *shutdown) => return,
         }
         let tables = tables.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || tables.housekeep()).await {
@@ -177,7 +186,7 @@ async fn housekeep_tables(tables: Arc<Tables>, mut ending: watch::Receiver<bool>
 }
 
 /// Verifies the logs in the background, at the configured rate.
-async fn scrub(node: Arc<Node>, config: Arc<BrokerConfig>, mut ending: watch::Receiver<bool>) {
+async fn scrub(node: Arc<Node>, config: Arc<BrokerConfig>, mut shutdown: watch::Receiver<bool>) {
     let (rate, interval_ms) = (
         config.node.log.scrub_bytes_per_second,
         config.node.log.scrub_interval_ms,
@@ -199,7 +208,7 @@ async fn scrub(node: Arc<Node>, config: Arc<BrokerConfig>, mut ending: watch::Re
         };
         tokio::select! {
             () = tokio::time::sleep(pause.max(SCRUB_PAUSE)) => {}
-            _ = ending.wait_for(|ending| *ending) => return,
+            _ = shutdown.wait_for(|shutdown| *shutdown) => return,
         }
     }
 }

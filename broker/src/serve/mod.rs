@@ -1,9 +1,8 @@
-//! `weir serve`: from a configuration to a broker that serves, and back to an orderly stop.
+//! `weir serve`: broker startup and graceful shutdown.
 //!
-//! Order at start: addresses are bound (so that a port in use is told before anything is opened), the data directory is
-//! locked, the node opened, this broker registered; then connections are accepted and the ready line is printed. Order
-//! at stop: no new connections, what is in flight is answered, everything is synced and checkpointed, the journal notes
-//! the stop.
+//! Startup order: bind the addresses (so a port conflict is reported before anything is opened), lock the data
+//! directory, open the node, register the broker, accept connections, print the ready line. Shutdown order: stop
+//! accepting, finish requests in flight, sync and checkpoint, record the clean shutdown in the journal.
 
 mod advertised_check;
 mod cleaner;
@@ -50,8 +49,8 @@ use weir_network::peers::{ByCluster, Cluster};
 use weir_network::server::{Server, Workers};
 use weir_network::traces::Traces;
 
-use self::ephemeral::Folder;
-use self::gateways::Doors;
+use self::ephemeral::EphemeralDir;
+use self::gateways::Gateways;
 use self::maintenance::Maintenance;
 use crate::views::Views;
 use crate::{links, remote_state};
@@ -61,22 +60,22 @@ use node::{Node, NodeThreads, TopicObserver};
 use ready_line::ReadyLine;
 use sockets::{SocketOptions, bind};
 
-/// How long a stop may take: it is ended then as by a kill, which loses nothing.
-const STOP_LIMIT: Duration = Duration::from_millis(9_500);
-/// So long a stop waits until others lead.
-const HANDED_OVER_WITHIN: Duration = Duration::from_secs(2);
-/// The same limit, if groups of two voters must also demote this node's replicas.
-const DEMOTED_WITHIN: Duration = Duration::from_secs(4);
-/// Requests in flight may run until this long after the signal. The rest is for the logs.
-const REQUESTS_LIMIT: Duration = Duration::from_secs(6);
-/// The same for checkpoints, which only speed up the next start.
-const CHECKPOINTS_LIMIT: Duration = Duration::from_secs(7);
+/// After this long, a shutdown exits as if the process were killed, which loses no data.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(9_500);
+/// Maximum wait for leadership transfers at shutdown.
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum wait at shutdown if Raft groups with two voters must also demote this node's replicas.
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(4);
+/// Requests in flight may run until this long after the signal. The remaining time is for syncing the logs.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
+/// Checkpoints may run until this long after the signal; they only speed up the next start.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Runs the broker until it is told to stop.
+/// Runs the broker until it receives a shutdown signal.
 pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let started = Instant::now();
     if let Some(folder) = &args.remove_with_stdin {
-        ephemeral::guard(folder);
+        ephemeral::run_guard(folder);
         return Ok(());
     }
     let loggers = logging::start(&args.log, args.log_format).map_err(|problem| ServeError::Log {
@@ -87,16 +86,16 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
         problem,
     })?;
     storage::memory::set_total(storage::memory::process_limit());
-    let wanted = args.ephemeral.as_ref();
-    let mut folder = wanted.map(|dir| Folder::make(dir.as_deref())).transpose()?;
+    let ephemeral = args.ephemeral.as_ref();
+    let mut folder = ephemeral.map(|dir| EphemeralDir::create(dir.as_deref())).transpose()?;
     let config = match &folder {
         Some(folder) => args.in_dir(folder.data_dir()).load(&host_name())?,
         None => args.load(&host_name())?,
     };
-    let stays_alone = folder.is_some() || controller::has_standalone_data(&config);
-    let config = Arc::new(config.as_standalone().filter(|_| stays_alone).unwrap_or(config));
+    let is_standalone = folder.is_some() || controller::has_standalone_data(&config);
+    let config = Arc::new(config.as_standalone().filter(|_| is_standalone).unwrap_or(config));
     if folder.is_none() {
-        data_dir::check_not_alone_by_mistake(&config)?;
+        data_dir::reject_accidental_standalone(&config)?;
     }
     if cfg!(debug_assertions) {
         tracing::info!("this is the quick build; for benchmarks and production, build with `--release`");
@@ -107,9 +106,9 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     if !storage::host::IS_LINUX {
         tracing::info!("on this system the broker is for development only: use Linux in production");
     }
-    process::divide_memory(config.settings());
+    process::init_memory_budgets(config.settings());
     process::raise_descriptor_limit();
-    process::refuse_huge_pages();
+    process::disable_huge_pages();
     let workers = process::start_workers(config.cluster.is_some() || !config.further_dirs.is_empty())?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(process::background_threads())
@@ -119,34 +118,34 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
         .map_err(ServeError::Threads)?;
     let serving = serve(config, folder.as_mut(), args.stop_with_stdin, loggers, workers, started);
     let result = runtime.block_on(serving);
-    // What is left on it, such as a read from a disk that hangs, ends with the process.
+    // Do not wait for remaining tasks, such as a read from a hung disk.
     runtime.shutdown_background();
     result
 }
 
 async fn serve(
     config: Arc<BrokerConfig>,
-    ephemeral: Option<&mut Folder>,
+    ephemeral: Option<&mut EphemeralDir>,
     stop_with_stdin: bool,
     loggers: Loggers,
     workers: Workers,
     started: Instant,
 ) -> Result<(), ServeError> {
-    let mut stop = signals::Stop::install(stop_with_stdin).map_err(ServeError::Threads)?;
-    signals::outlive_file_size_limit().map_err(ServeError::Threads)?;
+    let mut stop = signals::ShutdownSignals::install(stop_with_stdin).map_err(ServeError::Threads)?;
+    signals::ignore_sigxfsz().map_err(ServeError::Threads)?;
     let traces = Traces::start(&config, &host_name())?;
-    let quotas = connection_quotas::of(&config.network).await?;
-    let keys = listener_security::Keys::read(&config)?;
+    let quotas = connection_quotas::from_config(&config.network).await?;
+    let keys = listener_security::TlsKeys::read(&config)?;
     let tiering = tiering::Tiering::open(&config)?;
     let listeners = listen::bind_all(&config).await?;
     let admin = bind(&config.admin_listen, "--admin-listen", &SocketOptions::default()).await?;
-    let told = listeners
+    let advertised = listeners
         .iter()
         .map(|listener| (listener.advertised.clone(), listener.address, listener.protocol));
-    let told = told.collect();
-    // It is given back by the system when the last thread has ended: until then one may touch a file.
+    let advertised = advertised.collect();
+    // Leak the lock so that the OS releases it at process exit. Until then, a thread may still access files.
     std::mem::forget(data_dir::lock(&config)?);
-    // Before `weir.meta` is written, so that an interrupted first start does not look like an earlier release's.
+    // Write the marker before `weir.meta`, or an interrupted first start would look like an older release's.
     if config.has_vendor_settings()
         && let Err(error) = fallback::mark(&config.data_dir)
     {
@@ -155,25 +154,27 @@ async fn serve(
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
         weir_network::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }
-    file_permissions::at_start(&config);
-    let notify = systemd::Notify::from_env();
+    file_permissions::restrict_at_start(&config);
+    let notify = systemd::Notifier::from_env();
     let (opening, syncs) = (config.clone(), ephemeral.is_none());
     let cluster = match &config.cluster {
         Some(cluster) => Some(Cluster::new(cluster, config.node_id, &config.data_dir)?),
         None => None,
     };
-    let of_controller = cluster
+    let controller_listener = cluster
         .as_ref()
-        .and_then(|it| listen::Bound::of_controller(&config, it));
-    let shown = of_controller.as_ref().map_or(&listeners[..], std::slice::from_ref);
+        .and_then(|it| listen::BoundListener::for_controller(&config, it));
+    let shown = controller_listener
+        .as_ref()
+        .map_or(&listeners[..], std::slice::from_ref);
     let peer = cluster.as_ref().and_then(|it| it.local_address().ok());
-    listener_security::warn_of_open(&config, &listeners, peer, admin.address);
+    listener_security::warn_of_open_ports(&config, &listeners, peer, admin.address);
     let ready = ReadyLine::new(shown, admin.address, &config.data_dir);
     let address = shown[0].address.to_string();
     let joining = cluster.clone();
     let open = move || data_dir::open_node(&opening, syncs, joining.as_deref());
     let node = notify
-        .opening(stop.or_exit(open))
+        .extend_timeout(stop.run_or_exit(open))
         .await
         .map_err(ServeError::Threads)??;
     let threads = NodeThreads::start(&node).map_err(ServeError::Threads)?;
@@ -185,12 +186,12 @@ async fn serve(
             cluster.connect(&node)?;
             tokio::spawn(maintenance::housekeep_node(node.clone()));
             let (cluster, registration) = (cluster.clone(), listen::registration(&config, &listeners));
-            let registering = notify.opening(stop.or_exit(move || cluster.register(registration)));
+            let registering = notify.extend_timeout(stop.run_or_exit(move || cluster.register(registration)));
             registering.await.map_err(ServeError::Threads)??;
         }
     }
-    let in_force = Arc::new(LiveConfig::of(&config, &node.image()));
-    let context = Context::new(node.clone(), in_force).with_loggers(loggers);
+    let current_config = Arc::new(LiveConfig::of(&config, &node.image()));
+    let context = Context::new(node.clone(), current_config).with_loggers(loggers);
     let context = Arc::new(context.with_cluster(cluster.clone()));
     let metrics = Arc::new(Metrics::with_limits(context.limits.clone()));
     let coordinators = context.coordinators.clone();
@@ -201,12 +202,12 @@ async fn serve(
     }
     let server = Server::new(api, workers, listen::limits(&config), quotas, metrics.clone());
     let tables = Arc::new(Tables::new(node.clone(), &config.node));
-    let reached = context.limits.clone();
+    let limits = context.limits.clone();
     tables
         .memory()
-        .on_full(move || reached.reached(Limit::TablesMemoryBytes));
+        .on_full(move || limits.reached(Limit::TablesMemoryBytes));
     let live_config = Arc::new(LiveConfig::new(context.config.clone()));
-    let watch = Arc::new(connection_quotas::Watch::default());
+    let watch = Arc::new(connection_quotas::ConfigWatch::default());
     let mut observers: Vec<Arc<dyn TopicObserver>> = vec![
         live_config,
         watch.clone(),
@@ -220,11 +221,18 @@ async fn serve(
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;
     }
     node.set_observer(Arc::new(Observers::new(observers)));
-    tokio::spawn(file_permissions::with_first_user(node.clone(), config.data_dir.clone()));
+    tokio::spawn(file_permissions::restrict_on_first_secret(
+        node.clone(),
+        config.data_dir.clone(),
+    ));
     users::first::make(&context).await?;
-    let entrances = keys.into_entrances(&config, &context, &metrics).await?;
-    let rights = Arc::new(TableAuthorizer::new(&context));
-    tokio::spawn(connection_quotas::follow(watch, context.config.clone(), server.clone()));
+    let authenticators = keys.into_authenticators(&config, &context, &metrics).await?;
+    let authorizer = Arc::new(TableAuthorizer::new(&context));
+    tokio::spawn(connection_quotas::apply_changes(
+        watch,
+        context.config.clone(),
+        server.clone(),
+    ));
     let readiness = readiness::NodeReadiness::new(node.clone(), coordinators.clone());
     let readiness = Arc::new(readiness.with_tables(tables.clone()));
     metrics.register(Arc::new(node_metrics::NodeCollector::new(
@@ -250,32 +258,32 @@ async fn serve(
     tokio::spawn(coordinators.clone().run_timers());
     tokio::spawn(context.carry_out_orders());
     tokio::spawn(context.carry_out_share_orders());
-    // Before anybody else writes to them.
+    // Recover the tables before anything else writes to them.
     let recovering = tables.clone();
     let _ = tokio::task::spawn_blocking(move || tables::block_on(recovering.recover())).await;
-    let doors = Doors {
+    let gateways = Gateways {
         config: &config,
         context: &context,
         server: &server,
         tables: &tables,
-        rights: &rights,
+        authorizer: &authorizer,
         listeners: &listeners,
         admin: admin.address,
     };
-    let admin_paths = doors.open();
-    let links = links::Running::start(&context, doors.inside(), &metrics);
-    let remote_state = remote_state::Running::start(&context, doors.inside());
+    let admin_paths = gateways.open();
+    let links = links::LinksTask::start(&context, gateways.internal_client(), &metrics);
+    let remote_state = remote_state::StateSaverTask::start(&context, gateways.internal_client());
     let views = Views::start(&context, &tables, &metrics);
     watchdog::start(&context, &tables, &metrics);
     for listener in listeners {
-        listener.serve(&server, &entrances);
+        listener.serve(&server, &authenticators);
     }
     if let Some(cluster) = &cluster {
-        controller::serve(&config, cluster, &server, &entrances);
+        controller::serve(&config, cluster, &server, &authenticators);
     }
-    let of_admin = config.admin_security.as_ref().and_then(|name| entrances.of(name));
+    let admin_auth = config.admin_security.as_ref().and_then(|name| authenticators.of(name));
     for socket in admin.listeners {
-        let secured = of_admin.map(|entrance| (entrance.clone(), rights.clone()));
+        let secured = admin_auth.map(|authenticator| (authenticator.clone(), authorizer.clone()));
         tokio::spawn(weir_gateways::admin_http::serve(
             socket,
             readiness.clone(),
@@ -284,56 +292,60 @@ async fn serve(
             secured,
         ));
     }
-    let chores = Maintenance::start(&config, &context, &tables);
+    let maintenance = Maintenance::start(&config, &context, &tables);
     let cleaner = cleaner::CleanerThreads::start(node.clone(), context.config.clone()).map_err(ServeError::Threads)?;
-    // Who is told that the broker is ready may kill it at once.
+    // Start the cleanup process first: the broker may be killed as soon as it reports ready.
     if let Some(folder) = ephemeral {
         folder.start_guard();
     }
-    ready.say(started.elapsed());
+    ready.print(started.elapsed());
     notify.ready(&address);
     let image = node.image();
-    tokio::spawn(async move { advertised_check::warn(Environment::here(), told, image.cluster_id()).await });
+    tokio::spawn(async move { advertised_check::warn(Environment::detect(), advertised, image.cluster_id()).await });
 
     let signal = stop.wait().await;
     tracing::info!(signal, "stopping");
     notify.stopping();
-    process::end_within(STOP_LIMIT);
-    node.flusher().limit_checkpoints(CHECKPOINTS_LIMIT);
+    process::force_exit_after(SHUTDOWN_TIMEOUT);
+    node.flusher().limit_checkpoints(CHECKPOINT_TIMEOUT);
     let signalled = Instant::now();
     tokio::spawn(async move {
-        stop.wait_for_haste(signal).await;
+        stop.wait_for_forced_exit(signal).await;
         tracing::warn!("stopping immediately");
         std::process::exit(1);
     });
     if let Some(remote_state) = remote_state {
-        remote_state.end().await;
+        remote_state.stop().await;
     }
-    links.end().await;
-    views.end().await;
+    links.stop().await;
+    views.stop().await;
     if cluster.is_some() {
-        hand_over(&node).await;
+        transfer_leadership(&node).await;
     }
-    // At the same time: a member that waits for its group would hold its connection until the deadline; and one that is told
-    // to look for another coordinator finds its connection closed, and comes back when the broker does.
+    // Stop the coordinators and the server concurrently. A member waiting for a rebalance would otherwise hold its
+    // connection until the deadline; a member sent to find another coordinator is disconnected, and reconnects after
+    // the restart.
     let stopping = coordinators.clone();
     let groups = tokio::task::spawn_blocking(move || stopping.stop());
-    let left = REQUESTS_LIMIT.saturating_sub(signalled.elapsed().min(DEMOTED_WITHIN));
-    let (cut, _) = tokio::join!(server.stop(left), groups);
-    if cut > 0 {
-        tracing::warn!(connections = cut, "shutdown timed out with requests still in flight");
+    let remaining = DRAIN_TIMEOUT.saturating_sub(signalled.elapsed().min(DEMOTION_TIMEOUT));
+    let (aborted, _) = tokio::join!(server.stop(remaining), groups);
+    if aborted > 0 {
+        tracing::warn!(
+            connections = aborted,
+            "shutdown timed out with requests still in flight"
+        );
     }
     context.end_audit().await;
     context.stop().await;
-    // So that the next start finds nothing to look after.
-    let kept = tables.clone();
-    let _ = tokio::task::spawn_blocking(move || kept.housekeep()).await;
+    // Finish pending table maintenance, so the next start has nothing to recover.
+    let open_tables = tables.clone();
+    let _ = tokio::task::spawn_blocking(move || open_tables.housekeep()).await;
     if let Some(cluster) = &cluster {
         cluster.drain_tables().await;
         let cluster = cluster.clone();
         let _ = tokio::task::spawn_blocking(move || cluster.leave()).await;
     }
-    chores.end().await;
+    maintenance.stop().await;
     let stopped = tokio::task::spawn_blocking(move || {
         server.end_workers();
         cleaner.stop();
@@ -346,16 +358,16 @@ async fn serve(
     Ok(())
 }
 
-/// Has other nodes lead what this one leads, while clients are still served: they find the new leaders without missing one.
-async fn hand_over(node: &Arc<Node>) {
-    let begun = Instant::now();
+/// Transfers this node's leaderships while it still serves clients, so they switch leaders without an outage.
+async fn transfer_leadership(node: &Arc<Node>) {
+    let started = Instant::now();
     let mut demotions = node.begin_demotions();
-    let mut left = node.begin_hand_over();
-    while node.hand_over(&mut left) && begun.elapsed() < HANDED_OVER_WITHIN {
+    let mut remaining = node.begin_hand_over();
+    while node.hand_over(&mut remaining) && started.elapsed() < LEADER_TRANSFER_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     while node.awaits_demotions(&mut demotions) {
-        if begun.elapsed() >= DEMOTED_WITHIN {
+        if started.elapsed() >= DEMOTION_TIMEOUT {
             tracing::warn!(
                 "some partitions with two replicas still need this node, and may be unavailable until it returns"
             );

@@ -11,7 +11,6 @@ use weir_metrics::{Collector, Kind, TextWriter};
 
 use super::log_dir_metrics::{DISK_SIZE_HELP, FREE_SPACE_HELP};
 
-/// Reads the tables of a node.
 pub(super) struct TablesCollector(pub(super) Arc<Tables>);
 
 impl Collector for TablesCollector {
@@ -31,10 +30,9 @@ impl Collector for TablesCollector {
     }
 }
 
-/// Partitions whose own series are written; of more than these only the sums are.
+/// Maximum number of partitions with their own series. Further partitions appear only in totals.
 pub(super) const MAX_SERIES: usize = 10_000;
 
-/// Reads a node.
 pub(super) struct NodeCollector {
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
@@ -61,13 +59,13 @@ impl NodeCollector {
         out.counter("weir_cleaner_without_room_total", help, load(&cleaner.without_room));
         let help = "Corruptions found by the log cleaner.";
         out.counter("weir_cleaner_damages_total", help, load(&cleaner.damages));
-        let parts = |counter| load(counter) as f64 / 1e6;
-        let looked = load(&cleaner.last_look_ms);
-        let since = self.node.clock().monotonic_ms().saturating_sub(looked);
+        let ratio = |counter| load(counter) as f64 / 1e6;
+        let last_check_ms = load(&cleaner.last_look_ms);
+        let since = self.node.clock().monotonic_ms().saturating_sub(last_check_ms);
         let help = "Highest dirty ratio of any compacted log.";
-        out.gauge("weir_cleaner_max_dirty_ratio", help, parts(&cleaner.max_dirty));
+        out.gauge("weir_cleaner_max_dirty_ratio", help, ratio(&cleaner.max_dirty));
         let help = "Utilization of the log cleaner's key map in its last run.";
-        out.gauge("weir_cleaner_map_utilization", help, parts(&cleaner.map_utilization));
+        out.gauge("weir_cleaner_map_utilization", help, ratio(&cleaner.map_utilization));
         let help = "Time since the log cleaner last looked for a log to compact.";
         out.gauge("weir_cleaner_seconds_since_last_look", help, since as f64 / 1e3);
         let help = "Partitions that could not be compacted.";
@@ -76,13 +74,13 @@ impl NodeCollector {
         out.gauge("weir_cleaner_uncleanable_bytes", help, load(&cleaner.left_out_bytes));
     }
 
-    /// Of the filesystem that has the data directory.
+    /// Collects the size and free space of the data directory's filesystem.
     fn collect_space(&self, out: &mut TextWriter) {
         if self.node.log_dirs().len() > 1 {
             return super::log_dir_metrics::collect(&self.node, out);
         }
         let (disk, dir) = (self.node.disk(), self.node.data_dir());
-        // A filesystem that does not respond has no value.
+        // Omit the gauge if the filesystem does not respond.
         if let Ok(bytes) = disk.free_bytes(dir) {
             out.gauge("weir_disk_free_bytes", FREE_SPACE_HELP, bytes);
         }
@@ -118,7 +116,7 @@ impl Collector for NodeCollector {
         family("weir_log_high_watermark", help, &|p| {
             p.reader().high_watermark().offset as f64
         });
-        // A partition whose log is in order is out of service all the same when its coordinator cannot load it.
+        // A partition with a healthy log is still out of service if its coordinator cannot load it.
         let damaged = self.node.troubled();
         let closed = |topic: &str, not_serving: Vec<(i32, Service)>| {
             let is_counted = |index: i32| damaged.iter().any(|(name, _)| *name == format!("{topic}-{index}"));

@@ -1,4 +1,4 @@
-//! What the process asks of the system: threads, descriptors, pages, and its own end.
+//! Process-wide resources: threads, memory, file descriptors, and the shutdown deadline.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use weir_network::server::Workers;
 
 use super::ServeError;
 
-/// At least this many threads for connections, so that one append that the kernel throttles does not stall them all. More threads than
-/// cores make batches smaller and switch more often.
+/// Minimum number of connection threads, so that one append throttled by the kernel does not stall all connections.
+/// More threads than cores would mean smaller batches and more context switches.
 const MIN_WORKERS: usize = 2;
 
-/// `outlasts_hung_disk`: the broker has something left to serve if a disk hangs, such as other directories or the way to new leaders.
-pub(super) fn start_workers(outlasts_hung_disk: bool) -> Result<Workers, ServeError> {
+/// `survives_hung_disk`: the broker can still serve other directories or redirect clients if a disk hangs.
+pub(super) fn start_workers(survives_hung_disk: bool) -> Result<Workers, ServeError> {
     let count = std::thread::available_parallelism().map_or(MIN_WORKERS, usize::from);
-    let start = if outlasts_hung_disk {
+    let start = if survives_hung_disk {
         Workers::start_replaceable
     } else {
         Workers::start
@@ -25,7 +25,7 @@ pub(super) fn start_workers(outlasts_hung_disk: bool) -> Result<Workers, ServeEr
 }
 
 /// Fixes the total from which the memory budgets are derived, and warns if explicit settings exceed it.
-pub(super) fn divide_memory(settings: &Settings) {
+pub(super) fn init_memory_budgets(settings: &Settings) {
     let total = settings.total_memory().unwrap_or_else(memory::process_limit);
     memory::set_total(total);
     let budgets = Vec::from_iter(Budget::ALL.iter().map(|budget| (budget, settings.memory(*budget))));
@@ -40,15 +40,15 @@ pub(super) fn divide_memory(settings: &Settings) {
     }
 }
 
-/// The number of threads for all that is not a connection: accepting, timers, housekeeping, the admin listener, and the markers of
-/// transactions, which take about a sixth of a small transaction's CPU time.
+/// Returns the thread count for everything but connections: accepting, timers, housekeeping, the admin listener, and
+/// transaction markers, which take about a sixth of a small transaction's CPU time.
 pub(super) fn background_threads() -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     (cores / 4).clamp(2, 16)
 }
 
-/// Ends the process after this time, whatever it is doing then.
-pub(super) fn end_within(limit: Duration) {
+/// Forces the process to exit after `limit`.
+pub(super) fn force_exit_after(limit: Duration) {
     let end = move || {
         std::thread::sleep(limit);
         tracing::warn!(
@@ -63,16 +63,16 @@ pub(super) fn end_within(limit: Duration) {
     }
 }
 
-/// The allocator asks for huge pages, of which the first byte takes 2 MiB: a buffer for each connection, reserved for a
-/// frame that does not arrive, would take a hundred times its use.
-pub(super) fn refuse_huge_pages() {
+/// The allocator requests huge pages, where touching one byte commits 2 MiB. A connection buffer reserved for a frame
+/// that never arrives would then take far more memory than it uses.
+pub(super) fn disable_huge_pages() {
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "cannot change the transparent huge page setting");
     }
 }
 
-/// The soft limit of open files, raised to the hard one: many users have 1,024, and 256 on macOS.
+/// Raises the soft open-file limit to the hard limit. The soft limit is often 1,024, or 256 on macOS.
 pub(super) fn raise_descriptor_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);

@@ -1,4 +1,4 @@
-//! Whether the broker serves, for `/readyz`.
+//! The readiness check behind `/readyz`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,14 +11,15 @@ use weir_gateways::admin_http::{Readiness, ReadinessReport, TroubledPartition};
 
 use weir_coordinator::{group, transaction};
 
-/// How long a node of a cluster waits after its start for all of its partitions to have a leader.
+/// How long after startup a leaderless partition still makes a cluster node unready.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
 
-/// Ready means that every partition without a trouble, the metadata's own included, takes batches, and that the groups of every partition of
-/// `__consumer_offsets` that is not out of service are loaded.
+/// The node is ready if every fault-free partition, including the metadata, accepts writes, and every in-service
+/// partition of `__consumer_offsets` has loaded its groups.
 ///
-/// In a cluster, a partition without a leader is only listed if this node still reaches the majority of another one. Otherwise
-/// the loss of one partition would take all surviving nodes out of their load balancer.
+/// In a cluster, a leaderless partition is reported but does not fail the check, as long as this node reaches the
+/// quorum of another partition. Otherwise losing one partition would take all surviving nodes out of their load
+/// balancer.
 pub(super) struct NodeReadiness {
     started: Instant,
     node: Arc<Node>,
@@ -36,14 +37,14 @@ impl NodeReadiness {
         }
     }
 
-    /// Also lists the tables that cannot be loaded. The broker stays ready: their topics and all other tables serve.
+    /// Also reports tables that cannot be loaded. The broker stays ready, as their topics and other tables work.
     pub(super) fn with_tables(mut self, tables: Arc<Tables>) -> Self {
         self.tables = Some(tables);
         self
     }
 
     /// Whether a replicated partition, or the metadata, has a leader.
-    fn reaches_a_majority(&self) -> bool {
+    fn reaches_quorum(&self) -> bool {
         let (image, topics) = (self.node.image(), self.node.topics().load_full());
         let is_replicated = |it: &Partition| image.partition(it.id).is_some_and(|known| known.replicas.len() > 1);
         has_leader(&self.node.metadata_partition()) || topics.partitions().any(|it| has_leader(it) && is_replicated(it))
@@ -56,12 +57,12 @@ impl Readiness for NodeReadiness {
         let topics = self.node.topics().load_full();
         let metadata = self.node.metadata_partition();
         let tolerates_leaderless =
-            self.node.meta().place.is_some() && self.started.elapsed() >= STARTUP_GRACE && self.reaches_a_majority();
+            self.node.meta().place.is_some() && self.started.elapsed() >= STARTUP_GRACE && self.reaches_quorum();
         for partition in topics.partitions().chain([&metadata]) {
             if let Some(PartitionFault { kind, reason }) = partition.trouble() {
                 let (topic, partition) = (partition.topic.to_string(), partition.id.partition);
                 report.troubled.push(TroubledPartition {
-                    word: word(kind),
+                    word: fault_label(kind),
                     topic,
                     partition,
                     reason,
@@ -100,15 +101,15 @@ fn has_leader(partition: &Partition) -> bool {
     partition.leader_epoch().is_some() || partition.known_leader().is_some()
 }
 
-/// What scripts look for where a partition is damaged, and the kind's own word for what may pass.
-fn word(kind: FaultKind) -> &'static str {
+/// Returns a fault's label in `/readyz`. Scripts match on `quarantined` for a corrupt partition.
+fn fault_label(kind: FaultKind) -> &'static str {
     match kind {
         FaultKind::Damaged => "quarantined",
         kind => kind.word(),
     }
 }
 
-/// Adds the coordinators that do not serve, by their partition. A partition that has a trouble of its own is named once.
+/// Reports coordinator partitions that are loading or closed. A partition already listed with a fault is not repeated.
 fn add_coordinators<M: Machine>(report: &mut ReadinessReport, not_serving: Vec<(i32, Service)>) {
     for (partition, service) in not_serving {
         let is_listed = |known: &TroubledPartition| known.topic == M::TOPIC && known.partition == partition;
@@ -120,7 +121,7 @@ fn add_coordinators<M: Machine>(report: &mut ReadinessReport, not_serving: Vec<(
             }
             Service::Closed(_) if report.troubled.iter().any(is_listed) => {}
             Service::Closed(reason) => report.troubled.push(TroubledPartition {
-                word: word(FaultKind::Failed),
+                word: fault_label(FaultKind::Failed),
                 topic: M::TOPIC.to_owned(),
                 partition,
                 reason: reason.to_string(),

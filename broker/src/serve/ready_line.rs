@@ -1,33 +1,30 @@
-//! The line that says that the broker serves, for people and for programs that start one.
+//! The `weir ready` line on stdout, for users and for programs that start a broker.
 //!
-//! Invariant: words are added at its end only. A word is `name=value` without spaces; a value that has some is quoted.
+//! New fields are only appended. Each field is `name=value`, and a value with spaces is quoted.
 
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::listen::Bound;
+use super::listen::BoundListener;
 
-/// What the line tells.
 pub(super) struct ReadyLine {
     kafka: String,
     admin: SocketAddr,
-    listeners: Vec<Shown>,
+    listeners: Vec<ListenerInfo>,
     data_dir: PathBuf,
 }
 
-/// A listener, as the line tells it.
-struct Shown {
+struct ListenerInfo {
     name: String,
     address: String,
     advertised: String,
 }
 
 impl ReadyLine {
-    /// Of these listeners, before they are served.
-    pub(super) fn new(listeners: &[Bound], admin: SocketAddr, data_dir: &Path) -> Self {
-        let shown = |listener: &Bound| Shown {
+    pub(super) fn new(listeners: &[BoundListener], admin: SocketAddr, data_dir: &Path) -> Self {
+        let info = |listener: &BoundListener| ListenerInfo {
             name: listener.name.to_string(),
             address: listener.address.to_string(),
             advertised: listener.advertised.to_string(),
@@ -35,17 +32,17 @@ impl ReadyLine {
         ReadyLine {
             kafka: listeners[0].address.to_string(),
             admin,
-            listeners: listeners.iter().map(shown).collect(),
+            listeners: listeners.iter().map(info).collect(),
             data_dir: std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned()),
         }
     }
 
-    /// One listener is told by its address, several with their names, as in `listeners` and `advertised.listeners`.
+    /// A single listener is printed as its address, and several as `NAME://address`, as in the `listeners` setting.
     fn text(&self, start: Duration) -> String {
-        let listed = |of: fn(&Shown) -> &String| match &self.listeners[..] {
-            [only] => of(only).clone(),
+        let listed = |field: fn(&ListenerInfo) -> &String| match &self.listeners[..] {
+            [only] => field(only).clone(),
             all => {
-                let all: Vec<String> = all.iter().map(|it| format!("{}://{}", it.name, of(it))).collect();
+                let all: Vec<String> = all.iter().map(|it| format!("{}://{}", it.name, field(it))).collect();
                 all.join(",")
             }
         };
@@ -58,20 +55,20 @@ impl ReadyLine {
             "weir ready kafka={kafka} admin={admin} in={} ms {listeners}advertised={} data={} version={}\n",
             start.as_millis(),
             listed(|it| &it.advertised),
-            word(&self.data_dir.to_string_lossy()),
+            quote_if_needed(&self.data_dir.to_string_lossy()),
             env!("CARGO_PKG_VERSION"),
         )
     }
 
-    /// Prints it. Nobody may be reading: the broker serves all the same.
-    pub(super) fn say(&self, start: Duration) {
+    /// Prints the line. Write errors are ignored, because stdout may be closed.
+    pub(super) fn print(&self, start: Duration) {
         let mut out = std::io::stdout();
         let _ = out.write_all(self.text(start).as_bytes()).and_then(|()| out.flush());
     }
 }
 
-/// A value that stays one word of one line.
-fn word(text: &str) -> String {
+/// Quotes a value that contains whitespace, control characters or quotes.
+fn quote_if_needed(text: &str) -> String {
     let is_plain = |c: char| !c.is_whitespace() && !c.is_control() && c != '"';
     match text.chars().all(is_plain) {
         true => text.to_owned(),
@@ -84,7 +81,7 @@ mod tests {
     use super::*;
 
     fn line(listeners: &[(&str, &str, &str)], data_dir: &str) -> String {
-        let shown = |(name, address, advertised): &(&str, &str, &str)| Shown {
+        let info = |(name, address, advertised): &(&str, &str, &str)| ListenerInfo {
             name: (*name).to_owned(),
             address: (*address).to_owned(),
             advertised: (*advertised).to_owned(),
@@ -92,14 +89,14 @@ mod tests {
         let line = ReadyLine {
             kafka: listeners[0].1.to_owned(),
             admin: "127.0.0.1:9644".parse().unwrap(),
-            listeners: listeners.iter().map(shown).collect(),
+            listeners: listeners.iter().map(info).collect(),
             data_dir: data_dir.into(),
         };
         line.text(Duration::from_millis(5))
     }
 
     #[test]
-    fn it_tells_what_clients_are_told_and_where_the_data_is() {
+    fn includes_advertised_addresses_and_data_dir() {
         let version = env!("CARGO_PKG_VERSION");
         assert_eq!(
             line(&[("PLAINTEXT", "0.0.0.0:9092", "broker:9092")], "/var/lib/weir"),

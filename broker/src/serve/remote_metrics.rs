@@ -1,4 +1,4 @@
-//! Metrics of tiered storage. A node that has nothing to do with it has none of them.
+//! Tiered storage metrics. They are omitted if the cluster does not use tiered storage.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,9 +11,9 @@ use weir_metrics::{Kind, TextWriter};
 
 use super::node_metrics::MAX_SERIES;
 
-/// The partitions of a topic that this node leads. Only leaders count, so that a sum over the nodes is the cluster's.
+/// Totals over the partitions that this node leads, so summing over nodes gives the topic's total.
 #[derive(Default)]
-struct Led {
+struct TopicTotals {
     remote_bytes: u64,
     not_uploaded_offsets: i64,
     lag_bytes: u64,
@@ -27,12 +27,12 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
         // This node lacks the store that its cluster uses, so its tiered partitions fail.
         None => {}
     }
-    let (hosted, mut led, mut failing) = (node.topics().load_full(), BTreeMap::<&str, Led>::new(), 0);
+    let (hosted, mut led, mut failing) = (node.topics().load_full(), BTreeMap::<&str, TopicTotals>::new(), 0);
     let tiered = hosted.partitions().filter_map(|it| Some((it, node.remote_status(it)?)));
     let help = "First offset of a tiered partition on this node's disk.";
     out.family("weir_log_local_start_offset", Kind::Gauge, help);
-    for (place, (partition, status)) in tiered.enumerate() {
-        if place < MAX_SERIES {
+    for (position, (partition, status)) in tiered.enumerate() {
+        if position < MAX_SERIES {
             let index = partition.id.partition.to_string();
             let start = status.local_start.max(status.log_start);
             out.sample(&[("topic", &partition.topic), ("partition", &index)], start);
@@ -53,10 +53,10 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
 }
 
 fn collect_store(store: &StoreStatus, out: &mut TextWriter) {
-    let mut family = |name: &'static str, help: &str, of: fn(&Traffic) -> &AtomicU64| {
+    let mut family = |name: &'static str, help: &str, field: fn(&Traffic) -> &AtomicU64| {
         out.family(name, Kind::Counter, help);
         for operation in Operation::ALL {
-            let value = of(store.bucket.traffic(operation)).load(Ordering::Relaxed);
+            let value = field(store.bucket.traffic(operation)).load(Ordering::Relaxed);
             out.sample(&[("operation", operation.name())], value);
         }
     };
@@ -72,14 +72,14 @@ fn collect_store(store: &StoreStatus, out: &mut TextWriter) {
     out.gauge("weir_remote_store_failing", help, usize::from(store.error.is_some()));
 }
 
-fn collect_topics(mut topics: Vec<(&str, Led)>, out: &mut TextWriter) {
-    // If there are too many, those that alerts need stay.
+fn collect_topics(mut topics: Vec<(&str, TopicTotals)>, out: &mut TextWriter) {
+    // If there are too many topics, keep those with the highest lag, which alerts need.
     topics.sort_by_key(|(_, it)| Reverse(it.lag_ms));
     topics.truncate(MAX_SERIES);
-    let mut family = |name: &'static str, help: &str, of: fn(&Led) -> f64| {
+    let mut family = |name: &'static str, help: &str, field: fn(&TopicTotals) -> f64| {
         out.family(name, Kind::Gauge, help);
         for (topic, led) in &topics {
-            out.sample(&[("topic", topic)], of(led));
+            out.sample(&[("topic", topic)], field(led));
         }
     };
     let help = "Bytes in the remote store, over the partitions led by this node.";

@@ -1,11 +1,11 @@
-//! The signals that ask for a stop.
+//! Shutdown signals.
 //!
-//! Invariant: from the moment that they are taken over, somebody acts on them: while the node opens, the process ends at
-//! once, for there is nothing to put in order that the next start would not, as after a kill.
+//! Once the handlers are installed, a signal always has an effect. While the node is opening, the process exits
+//! immediately, and the next start recovers as after a kill.
 //!
-//! SIGHUP comes when a terminal is closed, often twice, or beside a SIGTERM: it begins a stop, and never hastens one. Who
-//! started the broker to outlive its terminal (`nohup`) has it ignored, and it stays so. The end of standard input, where it
-//! counts (`--stop-with-stdin`), often comes beside a SIGTERM, too, and is taken the same way.
+//! SIGHUP starts a graceful shutdown but never forces one, because a closing terminal often sends it twice or along
+//! with SIGTERM. If SIGHUP was ignored at startup (`nohup`), it stays ignored. With `--stop-with-stdin`, EOF on stdin
+//! is treated like SIGHUP, as it also often comes with SIGTERM.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -15,37 +15,37 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
 use weir_cli::sighup;
 
-/// A program that passes a signal on which its group has got as well sends it twice, as nobody does who is impatient.
-const SAME_MOMENT: Duration = Duration::from_millis(500);
+/// A repeat within this time is a duplicate, from a parent that forwards a signal sent to the process group.
+const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
 
 const TERMINATED: &str = "SIGTERM";
 const INTERRUPTED: &str = "SIGINT";
 
 /// SIGTERM, SIGINT, SIGHUP, and the end of standard input.
-pub(super) struct Stop {
+pub(super) struct ShutdownSignals {
     terminate: Signal,
     interrupt: Signal,
     hang_up: Option<Signal>,
     end_of_input: Option<Arc<Notify>>,
 }
 
-impl Stop {
-    /// Takes the signals over; the end of standard input counts where it is asked for.
+impl ShutdownSignals {
+    /// Installs the signal handlers. With `with_stdin`, EOF on stdin also requests a shutdown.
     pub(super) fn install(with_stdin: bool) -> std::io::Result<Self> {
         let hang_up = match sighup::is_ignored() {
             true => None,
             false => Some(signal(SignalKind::hangup())?),
         };
-        Ok(Stop {
+        Ok(ShutdownSignals {
             hang_up,
-            end_of_input: with_stdin.then(end_of_input).transpose()?,
+            end_of_input: with_stdin.then(watch_stdin_eof).transpose()?,
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
         })
     }
 
-    /// Runs `opening` on a thread of its own; a signal meanwhile ends the process.
-    pub(super) async fn or_exit<T: Send + 'static>(
+    /// Runs `opening` on a blocking thread. A signal during that time exits the process.
+    pub(super) async fn run_or_exit<T: Send + 'static>(
         &mut self,
         opening: impl FnOnce() -> T + Send + 'static,
     ) -> std::io::Result<T> {
@@ -59,7 +59,7 @@ impl Stop {
         }
     }
 
-    /// The next of them.
+    /// Waits for the next signal and returns its name.
     pub(super) async fn wait(&mut self) -> &'static str {
         let hang_up = async {
             match &mut self.hang_up {
@@ -81,9 +81,9 @@ impl Stop {
         }
     }
 
-    /// The next that means a stop at once, when `reason` has begun one. Where that was no SIGTERM or SIGINT, the first of them
-    /// may be of the same moment.
-    pub(super) async fn wait_for_haste(&mut self, reason: &str) {
+    /// Waits for a signal that forces an exit, after `reason` started a graceful shutdown. If `reason` was not SIGTERM
+    /// or SIGINT, the first of these is ignored because it may have the same cause.
+    pub(super) async fn wait_for_forced_exit(&mut self, reason: &str) {
         let expected = if reason == TERMINATED || reason == INTERRUPTED {
             1
         } else {
@@ -96,7 +96,7 @@ impl Stop {
                 _ = self.terminate.recv() => {}
                 _ = self.interrupt.recv() => {}
             }
-            seen = match begin.elapsed() < SAME_MOMENT {
+            seen = match begin.elapsed() < DUPLICATE_SIGNAL_WINDOW {
                 true => (seen + 1).min(expected - 1),
                 false => seen + 1,
             };
@@ -104,22 +104,20 @@ impl Stop {
     }
 }
 
-/// A write beyond the limit of file sizes (`ulimit -f`) answers an error from now on, as on a full disk: without this its signal
-/// ends the process.
-pub(super) fn outlive_file_size_limit() -> std::io::Result<()> {
-    // What tokio has taken over once stays so.
+/// Makes a write beyond `ulimit -f` return an error, as on a full disk, instead of killing the process.
+pub(super) fn ignore_sigxfsz() -> std::io::Result<()> {
+    // Tokio's handler stays installed after the stream is dropped.
     signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map(drop)
 }
 
-/// Is told when nobody can write to standard input any more: a program that starts a broker holds the other end, and the system
-/// closes it however that program ends.
-fn end_of_input() -> std::io::Result<Arc<Notify>> {
+/// Notifies at EOF on stdin. The parent holds the write end, which the OS closes however the parent exits.
+fn watch_stdin_eof() -> std::io::Result<Arc<Notify>> {
     let ended = Arc::new(Notify::new());
-    let tell = ended.clone();
+    let notifier = ended.clone();
     let wait = move || {
         let mut input = std::io::stdin().lock();
         while !matches!(input.read(&mut [0; 512]), Ok(0)) {}
-        tell.notify_one();
+        notifier.notify_one();
     };
     std::thread::Builder::new().name("weir-stdin".to_owned()).spawn(wait)?;
     Ok(ended)

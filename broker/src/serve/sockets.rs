@@ -1,4 +1,4 @@
-//! Sockets that listen: one for each address that a host stands for, all on the same port.
+//! Listening sockets: one for each address of a host, all on the same port.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,25 +8,25 @@ use weir_config::{BrokerConfig, HostPort, Origin};
 
 use super::ServeError;
 
-/// Connections that wait to be accepted, at most, where `socket.listen.backlog.size` is not set. When it is full, a
-/// client tries again after a second: with Kafka's 50, most clients of a broker that comes back would.
+/// The accept backlog if `socket.listen.backlog.size` is not set. With Kafka's 50 it would overflow after a restart,
+/// and most clients would wait a second to retry.
 const DEFAULT_BACKLOG: u32 = 1024;
-/// How often another free port is looked for, if the one of the first address is taken on the second.
+/// Retries with port 0 if the port assigned to the first address is in use on the second.
 const FREE_PORT_TRIES: usize = 32;
 
-/// Where a listener listens.
+/// The bound sockets of one listener.
 #[derive(Debug)]
 pub(super) struct Sockets {
-    /// The first address, which is the one to show, with the port that all of them have.
+    /// The first address, used for display. All sockets share its port.
     pub(super) address: SocketAddr,
-    /// One for each address.
+    /// One socket per address.
     pub(super) listeners: Vec<TcpListener>,
 }
 
-/// Of a listener; its connections inherit the buffers.
+/// A listener's socket options. Accepted connections inherit the buffer sizes.
 ///
-/// Where `socket.receive.buffer.bytes` is not set the kernel lets a buffer grow with what is read from it: with Kafka's
-/// 100 KiB, batches of 1 MB cost 1.33 s of CPU per GB in place of 0.67 to 0.91, and came half as fast.
+/// If `socket.receive.buffer.bytes` is not set, the kernel auto-tunes the buffer. Kafka's fixed 100 KiB would cost more
+/// CPU and halve the throughput of large batches.
 #[derive(Default)]
 pub(super) struct SocketOptions {
     backlog: Option<u32>,
@@ -35,7 +35,7 @@ pub(super) struct SocketOptions {
 }
 
 impl SocketOptions {
-    pub(super) fn of(config: &BrokerConfig) -> Self {
+    pub(super) fn from_config(config: &BrokerConfig) -> Self {
         let network = &config.network;
         let is_set = |name: &str| config.settings().origin(name) != Origin::Default;
         let buffer = |bytes: Option<usize>| bytes.map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -54,7 +54,7 @@ impl SocketOptions {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => {
                 let socket = TcpSocket::new_v6()?;
-                // IPv4 has a socket of its own, so that its clients have addresses of their own form.
+                // IPv4 has its own socket, so that its clients do not appear with IPv4-mapped addresses.
                 rustix::net::sockopt::set_ipv6_v6only(&socket, true)?;
                 socket
             }
@@ -70,7 +70,7 @@ impl SocketOptions {
         socket.listen(self.backlog.unwrap_or(DEFAULT_BACKLOG))
     }
 
-    /// Listens on each of these addresses that this machine has, at least on one, and on one port.
+    /// Listens on the same port on all `addresses` that this machine has. Fails if it has none.
     fn listen_on(&self, addresses: &[SocketAddr]) -> io::Result<Sockets> {
         let mut sockets: Option<Sockets> = None;
         let mut missing = io::ErrorKind::AddrNotAvailable.into();
@@ -87,7 +87,7 @@ impl SocketOptions {
                         listeners: vec![listener],
                     });
                 }
-                (Err(error), _) if is_not_here(&error) => missing = error,
+                (Err(error), _) if is_address_unavailable(&error) => missing = error,
                 (Err(error), _) => return Err(error),
             }
         }
@@ -95,13 +95,13 @@ impl SocketOptions {
     }
 }
 
-/// The address, or its whole family, is not on this machine.
-fn is_not_here(error: &io::Error) -> bool {
+/// Whether the error means that this machine lacks the address or its address family.
+fn is_address_unavailable(error: &io::Error) -> bool {
     let no_family = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
     error.kind() == io::ErrorKind::AddrNotAvailable || error.raw_os_error() == Some(no_family)
 }
 
-/// Listens on all addresses of a host. `setting` is named where that fails.
+/// Listens on all addresses of a host. Errors name `setting`.
 pub(super) async fn bind(
     address: &HostPort,
     setting: &'static str,
@@ -112,7 +112,7 @@ pub(super) async fn bind(
         flag: setting,
         source,
     };
-    let addresses = addresses_of(address).await.map_err(failed)?;
+    let addresses = resolve(address).await.map_err(failed)?;
     let mut tries = FREE_PORT_TRIES;
     loop {
         match options.listen_on(&addresses) {
@@ -122,9 +122,10 @@ pub(super) async fn bind(
     }
 }
 
-/// The addresses of a host, the one to show first. No host, `0.0.0.0` and `::` all stand for every address of both
-/// families, as in Kafka; `localhost` is both, whatever this machine's table of hosts has: clients look elsewhere.
-async fn addresses_of(address: &HostPort) -> io::Result<Vec<SocketAddr>> {
+/// Resolves a host, with the display address first. An empty host, `0.0.0.0` and `::` mean all IPv4 and IPv6 addresses,
+/// as in Kafka. `localhost` means both loopback addresses regardless of `/etc/hosts`, because clients may resolve it
+/// differently.
+async fn resolve(address: &HostPort) -> io::Result<Vec<SocketAddr>> {
     let both = |first: IpAddr, second: IpAddr| Ok([first, second].map(|ip| SocketAddr::new(ip, address.port)).to_vec());
     match address.host.as_str() {
         "" | "0.0.0.0" => both(Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()),

@@ -1,7 +1,7 @@
 //! Reports the broker's state to the service manager: systemd's `Type=notify`.
 //!
-//! Messages are datagrams to the socket that `NOTIFY_SOCKET` names, a path or, with `@`, an abstract name. Without the
-//! variable nothing is said; what cannot be sent is lost, for the broker serves all the same.
+//! Messages are datagrams sent to `NOTIFY_SOCKET`, which is a path or, with `@`, an abstract name. Nothing is sent if
+//! the variable is unset. Send errors are not fatal.
 
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 use std::os::linux::net::SocketAddrExt;
@@ -11,29 +11,29 @@ use std::time::Duration;
 
 const LOG_TARGET: &str = "broker::serve::notify";
 
-/// While the logs are opened, the manager is asked for more time as often.
-const ASK_INTERVAL: Duration = Duration::from_secs(10);
-/// And for so much from then on.
-const MORE_TIME: Duration = Duration::from_secs(60);
+/// How often the startup timeout is extended while the logs are opening.
+const EXTEND_INTERVAL: Duration = Duration::from_secs(10);
+const TIMEOUT_EXTENSION: Duration = Duration::from_secs(60);
 
-/// Where messages go.
 #[derive(Debug, Default)]
-pub(super) struct Notify {
-    to: Option<(UnixDatagram, SocketAddr)>,
-    /// How often the manager wants to hear that the broker lives.
+pub(super) struct Notifier {
+    socket: Option<(UnixDatagram, SocketAddr)>,
+    /// systemd's watchdog timeout, if enabled.
     watchdog: Option<Duration>,
 }
 
-impl Notify {
-    /// As the environment says.
+impl Notifier {
     pub(super) fn from_env() -> Arc<Self> {
         let variable = |name: &str| std::env::var(name).ok();
         let Some(name) = variable("NOTIFY_SOCKET") else {
             return Arc::default();
         };
-        let watchdog = watchdog(variable("WATCHDOG_USEC"), variable("WATCHDOG_PID"), std::process::id());
-        match Self::to(&name) {
-            Ok(to) => Arc::new(Notify { to: Some(to), watchdog }),
+        let watchdog = watchdog_timeout(variable("WATCHDOG_USEC"), variable("WATCHDOG_PID"), std::process::id());
+        match Self::open_socket(&name) {
+            Ok(to) => Arc::new(Notifier {
+                socket: Some(to),
+                watchdog,
+            }),
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %error, socket = name, "cannot notify the service manager that the broker is ready");
                 Arc::default()
@@ -41,7 +41,7 @@ impl Notify {
         }
     }
 
-    fn to(name: &str) -> std::io::Result<(UnixDatagram, SocketAddr)> {
+    fn open_socket(name: &str) -> std::io::Result<(UnixDatagram, SocketAddr)> {
         let address = match name.strip_prefix('@') {
             #[cfg(all(target_os = "linux", not(weir_portable)))]
             Some(name) => SocketAddr::from_abstract_name(name)?,
@@ -52,54 +52,54 @@ impl Notify {
         Ok((UnixDatagram::unbound()?, address))
     }
 
-    fn say(&self, message: &str) {
-        if let Some((socket, address)) = &self.to
+    fn send(&self, message: &str) {
+        if let Some((socket, address)) = &self.socket
             && let Err(error) = socket.send_to_addr(message.as_bytes(), address)
         {
             tracing::debug!(target: LOG_TARGET, %error, message, "cannot notify the service manager");
         }
     }
 
-    /// Asks for time as long as `opening` takes: how long logs take to open depends on what the last stop left.
-    pub(super) async fn opening<T>(&self, opening: impl Future<Output = T>) -> T {
-        let ask = async {
-            while self.to.is_some() {
-                let more = MORE_TIME.as_micros();
-                self.say(&format!("STATUS=Opening the logs\nEXTEND_TIMEOUT_USEC={more}"));
-                tokio::time::sleep(ASK_INTERVAL).await;
+    /// Keeps extending the startup timeout while `opening` runs, because recovery time depends on the last shutdown.
+    pub(super) async fn extend_timeout<T>(&self, opening: impl Future<Output = T>) -> T {
+        let extend = async {
+            while self.socket.is_some() {
+                let more = TIMEOUT_EXTENSION.as_micros();
+                self.send(&format!("STATUS=Opening the logs\nEXTEND_TIMEOUT_USEC={more}"));
+                tokio::time::sleep(EXTEND_INTERVAL).await;
             }
             std::future::pending().await
         };
         tokio::select! {
             opened = opening => opened,
-            () = ask => unreachable!("it asks for ever"),
+            () = extend => unreachable!("it asks for ever"),
         }
     }
 
-    /// Clients are served, at this address.
+    /// Reports readiness and starts the watchdog pings.
     pub(super) fn ready(self: &Arc<Self>, kafka: &str) {
-        self.say(&format!("READY=1\nSTATUS=Serving clients at {kafka}"));
-        if let Some(interval) = self.watchdog.filter(|_| self.to.is_some()) {
+        self.send(&format!("READY=1\nSTATUS=Serving clients at {kafka}"));
+        if let Some(interval) = self.watchdog.filter(|_| self.socket.is_some()) {
             let notify = self.clone();
-            // On the threads that accept connections: while they do not get on, the broker does not live.
+            // Ping from the runtime that accepts connections, so the watchdog fires if that runtime stalls.
             tokio::spawn(async move {
                 loop {
-                    notify.say("WATCHDOG=1");
+                    notify.send("WATCHDOG=1");
                     tokio::time::sleep(interval / 2).await;
                 }
             });
         }
     }
 
-    /// The stop has begun.
+    /// Reports that shutdown has begun.
     pub(super) fn stopping(&self) {
-        self.say("STOPPING=1\nSTATUS=Stopping");
+        self.send("STOPPING=1\nSTATUS=Stopping");
     }
 }
 
-/// The time between signs of life that `WATCHDOG_USEC` asks for, if it is for this process.
-fn watchdog(micros: Option<String>, pid: Option<String>, own: u32) -> Option<Duration> {
-    let is_for_us = pid.is_none_or(|pid| pid.trim().parse() == Ok(own));
+/// Returns the watchdog timeout from `WATCHDOG_USEC`, unless `WATCHDOG_PID` names another process.
+fn watchdog_timeout(micros: Option<String>, pid: Option<String>, own_pid: u32) -> Option<Duration> {
+    let is_for_us = pid.is_none_or(|pid| pid.trim().parse() == Ok(own_pid));
     let micros = micros?.trim().parse().ok().filter(|micros| *micros > 0 && is_for_us)?;
     Some(Duration::from_micros(micros))
 }
@@ -110,7 +110,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     #[cfg(all(target_os = "linux", not(weir_portable)))]
-    async fn a_manager_hears_of_start_life_and_stop() {
+    async fn sends_startup_ready_watchdog_and_stopping_messages() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let name = format!("weir-test-{}", uuid::Uuid::new_v4());
@@ -124,11 +124,11 @@ mod tests {
                 let length = manager.recv(&mut message).unwrap();
                 String::from_utf8(message[..length].to_vec()).unwrap()
             };
-            let notify = Arc::new(Notify {
-                to: Some(Notify::to(&name).unwrap()),
+            let notify = Arc::new(Notifier {
+                socket: Some(Notifier::open_socket(&name).unwrap()),
                 watchdog: Some(Duration::from_millis(20)),
             });
-            assert_eq!(notify.opening(tokio::task::yield_now()).await, ());
+            assert_eq!(notify.extend_timeout(tokio::task::yield_now()).await, ());
             assert_eq!(hear(), "STATUS=Opening the logs\nEXTEND_TIMEOUT_USEC=60000000");
             notify.ready("127.0.0.1:9092");
             assert_eq!(hear(), "READY=1\nSTATUS=Serving clients at 127.0.0.1:9092");
@@ -139,8 +139,9 @@ mod tests {
     }
 
     #[test]
-    fn the_watchdog_is_for_the_process_that_it_names() {
-        let ask = |micros: &str, pid: Option<&str>| watchdog(Some(micros.to_owned()), pid.map(str::to_owned), 7);
+    fn watchdog_applies_only_to_named_pid() {
+        let ask =
+            |micros: &str, pid: Option<&str>| watchdog_timeout(Some(micros.to_owned()), pid.map(str::to_owned), 7);
         assert_eq!(ask("3000000", None), Some(Duration::from_secs(3)));
         assert_eq!(ask("3000000", Some("7")), Some(Duration::from_secs(3)));
         assert_eq!(ask("3000000", Some("8")), None);

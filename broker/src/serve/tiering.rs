@@ -1,6 +1,6 @@
 //! Gives the node its remote store, its keys, and threads for tiered storage.
 //!
-//! The threads start at first use and serve nothing else, so a store or a disk that hangs holds up no other request.
+//! The threads start on first use and are dedicated, so a hung store or disk blocks no other request.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ const REQUEST_OPTIONS: Options = Options {
     retry_for: Duration::from_secs(3),
     stall_timeout: Duration::from_secs(15),
 };
-/// Threads of each lane, at most. Each moves about a gigabyte per second.
+/// Maximum threads in each runtime. One thread transfers about a gigabyte per second.
 const MAX_THREADS: usize = 8;
 
 /// The store and its keys, which are checked before the data directory is opened.
@@ -35,20 +35,20 @@ pub(super) struct Tiering {
 }
 
 /// Applies changed settings.
-struct FollowSettings {
+struct SettingsObserver {
     node: std::sync::Weak<Node>,
-    at_start: Arc<BrokerConfig>,
+    static_config: Arc<BrokerConfig>,
 }
 
-struct Threads {
-    began: Instant,
-    /// Requests to the store, and downloads.
+struct TieringRuntimes {
+    started: Instant,
+    /// The runtime for store requests and downloads.
     read: OnceLock<Handle>,
     background: OnceLock<Handle>,
 }
 
 impl Tiering {
-    /// `None` if tiered storage is off. It asks nothing of the store: a broker starts while that is down.
+    /// Returns `None` if tiering is disabled. Does not contact the store, so a broker can start while it is down.
     pub(super) fn open(config: &BrokerConfig) -> Result<Option<Self>, ServeError> {
         let Some(remote) = config.remote.clone() else {
             return Ok(None);
@@ -77,7 +77,8 @@ impl Tiering {
     }
 
     pub(super) fn start(self, node: &Arc<Node>, config: &Arc<BrokerConfig>) -> Arc<dyn TopicObserver> {
-        // Once the cluster has used a folder, a missing one is a missing mount. A mount that hangs must not hold up the start.
+        // Create the directory only on first use: later, a missing directory means a missing mount. A hung mount must
+        // not block startup.
         if let (Some(folder), Ok(None)) = (self.location.local.clone(), owner_of(&node.image())) {
             tokio::task::spawn_blocking(move || {
                 if let Err(error) = std::fs::create_dir_all(&folder) {
@@ -85,14 +86,14 @@ impl Tiering {
                 }
             });
         }
-        let threads = Arc::new(Threads {
-            began: Instant::now(),
+        let threads = Arc::new(TieringRuntimes {
+            started: Instant::now(),
             read: OnceLock::new(),
             background: OnceLock::new(),
         });
         let for_requests = threads.clone();
         let store: Arc<dyn Store> = Arc::new(RemoteStore::new(self.location, move || {
-            for_requests.of(Lane::Read).clone()
+            for_requests.handle(Lane::Read).clone()
         }));
         node.start_tiering(RemoteStorage {
             store,
@@ -100,27 +101,27 @@ impl Tiering {
             keys: self.keys,
             settings: self.remote.settings,
         });
-        Arc::new(FollowSettings {
+        Arc::new(SettingsObserver {
             node: Arc::downgrade(node),
-            at_start: config.clone(),
+            static_config: config.clone(),
         })
     }
 }
 
-impl TopicObserver for FollowSettings {
+impl TopicObserver for SettingsObserver {
     fn opened(&self, _: &Arc<Partition>) {}
 
     fn removed(&self, _: &str, _: Uuid) {}
 
     fn configured(&self, image: &Image) {
-        if let (Some(node), Some(remote)) = (self.node.upgrade(), &LiveConfig::of(&self.at_start, image).remote) {
+        if let (Some(node), Some(remote)) = (self.node.upgrade(), &LiveConfig::of(&self.static_config, image).remote) {
             node.set_remote_settings(remote.settings);
         }
     }
 }
 
-impl Threads {
-    fn of(&self, lane: Lane) -> &Handle {
+impl TieringRuntimes {
+    fn handle(&self, lane: Lane) -> &Handle {
         let (handle, name) = match lane {
             Lane::Read => (&self.read, "weir-remote"),
             Lane::Background => (&self.background, "weir-tiering"),
@@ -133,15 +134,15 @@ impl Threads {
                 .thread_name(name)
                 .build()
                 .expect("cannot start the threads of tiered storage");
-            // It ends with the process, so that a stop never waits for the store.
+            // Leak the runtime, so that shutdown never waits for the store.
             Box::leak(Box::new(runtime)).handle().clone()
         })
     }
 }
 
-impl Runtime for Threads {
+impl Runtime for TieringRuntimes {
     fn spawn(&self, lane: Lane, task: BoxFuture<()>) {
-        self.of(lane).spawn(task);
+        self.handle(lane).spawn(task);
     }
 
     fn sleep(&self, ms: u64) -> BoxFuture<()> {
@@ -149,7 +150,7 @@ impl Runtime for Threads {
     }
 
     fn monotonic_ms(&self) -> u64 {
-        self.began.elapsed().as_millis() as u64
+        self.started.elapsed().as_millis() as u64
     }
 
     fn random(&self) -> u64 {

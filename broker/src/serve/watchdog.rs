@@ -1,4 +1,4 @@
-//! Samples the broker's pending work, and publishes what has stalled for health checks and metrics.
+//! Samples the broker's pending work and reports stalls to health checks and metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tables::Tables;
 use weir_kafka::api::Context;
 use weir_metrics::{Collector, Limit, Metrics, TextWriter};
 
-/// Samples in each `weir.health.stall.timeout.ms`.
+/// Number of samples per `weir.health.stall.timeout.ms`.
 const SAMPLES: u64 = 10;
 /// A smaller clock skew is a warning, because NTP may still correct it.
 const MAX_SKEW_MS: u64 = 60_000;
@@ -30,7 +30,7 @@ pub(super) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metr
 async fn run(context: Arc<Context>, tables: Arc<Tables>) {
     let timeout_ms = context.config.load().settings().count("weir.health.stall.timeout.ms") as u64;
     let (interval_ms, mut watchdog) = (timeout_ms / SAMPLES, Watchdog::default());
-    // The counter at the latest samples. A single rejection leaves this window before it is overdue.
+    // The rejection counter at each recent sample. A single rejection leaves this window before it counts as a stall.
     let mut rejections = [0; SAMPLES as usize];
     loop {
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
@@ -41,7 +41,7 @@ async fn run(context: Arc<Context>, tables: Arc<Tables>) {
         rejections.rotate_right(1);
         rejections[0] = context.limits.get(Limit::TablesMemoryBytes);
         sample.extend((rejections.first() != rejections.last()).then(|| TABLE_MEMORY.at(0).failing()));
-        // The nominal interval: if the whole process was suspended, its work had no chance to advance.
+        // Pass the nominal interval, not the elapsed time: work cannot advance while the process is suspended.
         let stalls = watchdog.observe(sample, interval_ms, timeout_ms);
         let mut reports = reports(&stalls);
         reports.extend(clock_report(&context.node));
@@ -54,7 +54,7 @@ fn pending_work(context: &Context, tables: &Tables) -> Vec<Pending> {
     let cleaner = &config.node.cleaner;
     let mut all = context.node.pending_work(Delays {
         retention_ms: config.settings().long("log.retention.check.interval.ms") as u64,
-        // Its first look may only start a sync.
+        // Allow two backoffs, because the cleaner's first check may only start a sync.
         cleaner_ms: (cleaner.enable && cleaner.threads > 0).then_some(cleaner.backoff_ms.saturating_mul(2)),
         transaction_ms: config.settings().count("transaction.max.timeout.ms") as u64,
     });
@@ -63,24 +63,24 @@ fn pending_work(context: &Context, tables: &Tables) -> Vec<Pending> {
     all
 }
 
-/// One report for the partitions of a topic.
+/// Merges stalls of the same kind on one topic's partitions into one report.
 fn reports(stalls: &[Stall]) -> Vec<StallReport> {
-    let report = |alike: &[Stall]| {
-        let task = &alike[0].task;
+    let report = |group: &[Stall]| {
+        let task = &group[0].task;
         let with_link = |text: &str| text.replace("LINK", task.link.as_deref().unwrap_or_default());
         StallReport {
-            is_problem: alike.iter().any(|it| it.is_overdue),
+            is_problem: group.iter().any(|it| it.is_overdue),
             kind: task.work.kind.to_owned(),
             topic: task.topic.clone(),
-            partitions: alike.iter().filter_map(|it| it.task.partition).collect(),
+            partitions: group.iter().filter_map(|it| it.task.partition).collect(),
             symptom: with_link(task.work.symptom),
             advice: with_link(task.work.advice),
         }
     };
-    let is_alike = |Stall { task: a, .. }: &Stall, Stall { task: b, .. }: &Stall| {
+    let same_group = |Stall { task: a, .. }: &Stall, Stall { task: b, .. }: &Stall| {
         (a.work, &a.link, &a.topic) == (b.work, &b.link, &b.topic)
     };
-    stalls.chunk_by(is_alike).map(report).collect()
+    stalls.chunk_by(same_group).map(report).collect()
 }
 
 fn clock_report(node: &Node) -> Option<StallReport> {

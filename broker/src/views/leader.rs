@@ -1,6 +1,6 @@
 //! The loop of a view partition's leader: pull from each source leader, fold, append, wait for the commit, apply.
 //!
-//! The next pulls are under way while a batch commits, but they are folded only afterwards. A fold thus sees every row in the log.
+//! The next pulls overlap a batch's commit but are folded only afterwards, so a fold sees every row in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use tokio::time::sleep;
 use weir_view::{Batch, FoldContext, Paused, STATE_HEADER, Share, ViewRecord, Writer, decode_shares};
 
 use super::replica::{Replica, Task};
-use super::rpc::{Query, Request, each_or_all};
+use super::rpc::{Query, Request, per_partition_results};
 use super::{View, Views};
 
-/// The longest time between two folds, and the pause before a failed pull is repeated.
+/// Maximum time between two folds, and the backoff after a failed pull.
 const TICK: Duration = Duration::from_millis(200);
 /// The size of a batch, unless `max.message.bytes` is lower.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// What a fold needs of the metadata.
+/// The cluster metadata needed to fold source records into the view.
 struct Metadata {
     offset: i64,
     source: Arc<Topic>,
@@ -38,22 +38,22 @@ struct Metadata {
 /// The requests to the source's leaders. Each source partition is in at most one.
 #[derive(Default)]
 struct Pulls {
-    running: JoinSet<Pulled>,
+    running: JoinSet<PullResponse>,
     in_flight: BTreeSet<i32>,
     /// When the last pull of a partition failed.
     failures: BTreeMap<i32, Instant>,
 }
 
-struct Pulled {
-    asked_ms: i64,
+struct PullResponse {
+    requested_ms: i64,
     shares: Vec<(i32, Result<Share, String>)>,
 }
 
 impl Task {
-    /// Returns when the epoch ends or something fails.
+    /// Runs the leader loop until the leader epoch ends or an error occurs.
     pub(super) async fn lead(&mut self, table: &Arc<Table>, epoch: i32) -> Result<(), String> {
         let (views, replica) = (self.views.clone(), self.replica.clone());
-        // Without its source the view stays as it is.
+        // If the source was deleted, the view stops changing.
         let Some(mut metadata) = Metadata::read(&views, &replica.view) else {
             return Ok(());
         };
@@ -61,7 +61,7 @@ impl Task {
         let mut writer = Writer::new(
             checkpoint,
             metadata.source.partitions.len(),
-            self.agreed_ms().map_err(|it| it.to_string())?,
+            self.cluster_time_ms().map_err(|it| it.to_string())?,
         );
         if epoch >= FIRST_RECOVERY_EPOCH {
             writer.require_whole_source();
@@ -92,7 +92,7 @@ impl Task {
             } else if writer.wanted().next().is_none() {
                 replica.reset_stall();
             }
-            // Readers wait only for checkpoints.
+            // Do not wake readers: they wait only for checkpoints.
             replica.report.send_if_modified(|report| {
                 report.lag_offsets = writer.lag_offsets();
                 false
@@ -109,7 +109,7 @@ impl Task {
             Ok(row) => Ok(row.map(|row| row.value)),
             Err(error) => Err(Paused(error.to_string())),
         };
-        let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.agreed_ms()?);
+        let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.cluster_time_ms()?);
         let mut emit = |record: ViewRecord<'_>| {
             let header = record.header.map(|state| (STATE_HEADER, Some(state)));
             builder.push(now_ms, Some(record.key), record.value, header.as_slice());
@@ -123,13 +123,14 @@ impl Task {
             source_tombstone_ms: metadata.source_tombstone_ms,
             resume: metadata.resume,
             max_bytes: table.partition().settings().rules.max_message_bytes.min(BATCH_BYTES),
-            is_awaited: self.replica.waiting.load(Ordering::Acquire) > 0,
+            is_awaited: self.replica.waiters.load(Ordering::Acquire) > 0,
         };
         Ok(writer.fold(context, &mut emit)?.map(|batch| (builder.build(), batch)))
     }
 
-    /// The times in a checkpoint expire windows and tombstones and never go back, so they must not come from one wrong clock.
-    fn agreed_ms(&self) -> Result<i64, Paused> {
+    /// Returns the cluster-agreed time. Checkpoint times expire windows and tombstones and never decrease, so one wrong
+    /// clock must not set them.
+    fn cluster_time_ms(&self) -> Result<i64, Paused> {
         let agreed = self.views.node.clock().agreed_wall_ms();
         agreed.ok_or_else(|| Paused("the nodes do not agree on the time".to_owned()))
     }
@@ -152,7 +153,7 @@ impl Metadata {
             offset: image.offset(),
             source,
             source_tombstone_ms: is_compacted.then_some(config.delete_retention_ms),
-            resume: view.resume(&image),
+            resume: view.resume_setting(&image),
         })
     }
 }
@@ -165,7 +166,7 @@ impl Pulls {
             .filter(|(it, _)| !self.in_flight.contains(it) && !has_just_failed(it));
         let wanted: BTreeMap<_, _> = wanted.collect();
         for (leader, mut partitions) in views.by_leader(source, &Vec::from_iter(wanted.keys().copied())) {
-            // A large response serves only the first partitions.
+            // Put the longest-waiting partitions first, because a full response covers only the first ones.
             partitions.sort_by_cached_key(|it| replica.stall.lock().last_progress(*it));
             let query = Query::Pull {
                 view_partition: replica.partition.id.partition,
@@ -175,12 +176,12 @@ impl Pulls {
             let (views, view) = (views.clone(), replica.view.id);
             self.in_flight.extend(&partitions);
             self.running.spawn(async move {
-                let asked_ms = views.now_ms();
+                let requested_ms = views.now_ms();
                 let response = views.call(leader, &Request { view, query }).await;
                 let shares = response.and_then(|bytes| decode_shares(bytes).map_err(|it| it.to_string()));
-                let shares = each_or_all(shares, partitions.len());
+                let shares = per_partition_results(shares, partitions.len());
                 let shares = partitions.into_iter().zip(shares).collect();
-                Pulled { asked_ms, shares }
+                PullResponse { requested_ms, shares }
             });
         }
     }
@@ -189,11 +190,11 @@ impl Pulls {
     async fn receive(&mut self, replica: &Replica, writer: &mut Writer) -> Result<(), String> {
         let mut next = tokio::select! {
             Some(pulled) = self.running.join_next() => Some(pulled),
-            () = replica.awaited.notified() => None,
+            () = replica.new_waiter.notified() => None,
             () = sleep(TICK) => None,
         };
         while let Some(pulled) = next {
-            let Pulled { asked_ms, shares } = pulled.map_err(|it| it.to_string())?;
+            let PullResponse { requested_ms, shares } = pulled.map_err(|it| it.to_string())?;
             for (partition, share) in shares {
                 self.in_flight.remove(&partition);
                 self.failures.remove(&partition);
@@ -203,7 +204,7 @@ impl Pulls {
                         if share.loss.is_none() && share.from.next >= share.last_stable {
                             replica.stall.lock().record_progress(partition, now);
                         }
-                        writer.receive(share, asked_ms);
+                        writer.receive(share, requested_ms);
                     }
                     Err(reason) => {
                         let source = &replica.view.mapper.definition().source;

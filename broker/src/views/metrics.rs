@@ -7,7 +7,7 @@ use super::Views;
 
 impl Collector for Views {
     fn collect(&self, out: &mut TextWriter) {
-        let (led, now_ms) = (self.led(), self.now_ms());
+        let (led, now_ms) = (self.led_partitions(), self.now_ms());
         if led.is_empty() {
             return;
         }

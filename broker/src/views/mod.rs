@@ -1,4 +1,4 @@
-//! Materialized views in a broker. The crate `weir-view` decides; this module reads, waits and appends.
+//! The runtime of materialized views. The logic is in `weir-view`; this module does the I/O.
 //!
 //! Each local replica of a view has a task ([`replica`]) that follows its log, and that [pulls](leader) from the source's leaders while
 //! it leads. [`source`] answers those pulls, [`readers`] holds back reads until a view is fresh enough, and [`rpc`] connects the brokers.
@@ -34,9 +34,9 @@ use weir_view::{Definition, Mapper, RESUME_SETTING, SETTING};
 use cache::BatchCache;
 use replica::Replica;
 
-/// How often the replicas are matched with the node's partitions, while the cluster has a view.
-const SUPERVISE_EVERY: Duration = Duration::from_millis(500);
-/// The shortest pause between two such passes.
+/// How often to check for view replicas that need a task, while the cluster has a view.
+const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
+/// Minimum pause between two checks for new replicas.
 const SUPERVISE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The views of one broker.
@@ -44,7 +44,7 @@ pub(crate) struct Views {
     context: Arc<Context>,
     node: Arc<Node>,
     tables: Arc<Tables>,
-    /// By topic id.
+    /// Parsed view definitions by topic id.
     definitions: Mutex<HashMap<Uuid, Arc<View>>>,
     replicas: Mutex<HashMap<GroupId, Arc<Replica>>>,
     cache: BatchCache,
@@ -54,25 +54,25 @@ pub(crate) struct Views {
     runtime: Handle,
 }
 
-/// What never changes about a view.
+/// A view's identity and immutable definition.
 struct View {
     name: Arc<str>,
     id: Uuid,
     source_id: Uuid,
     mapper: Mapper,
-    /// For each partition, until when reads need not ask its leader whether it is running, on the monotonic clock.
+    /// Per partition, the monotonic time until which reads may assume the view is running without asking its leader.
     readable_until_ms: Vec<AtomicU64>,
 }
 
 /// The task that keeps a broker's views running.
-pub(crate) struct Running {
-    ending: oneshot::Sender<()>,
+pub(crate) struct ViewsTask {
+    stop_tx: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Views {
     /// Call this after the schema registry is set up.
-    pub(crate) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) -> Running {
+    pub(crate) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) -> ViewsTask {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let views = Arc::new(Views {
             context: context.clone(),
@@ -90,18 +90,18 @@ impl Views {
             let views = views.clone();
             cluster.serve_views(move |request| Box::pin(views.clone().respond(request)));
         }
-        let (ending, ended) = oneshot::channel();
-        let task = tokio::spawn(views.supervise(ended));
-        Running { ending, task }
+        let (stop_tx, stop_rx) = oneshot::channel();
+        let task = tokio::spawn(views.supervise(stop_rx));
+        ViewsTask { stop_tx, task }
     }
 
-    async fn supervise(self: Arc<Self>, mut ended: oneshot::Receiver<()>) {
+    async fn supervise(self: Arc<Self>, mut stop_rx: oneshot::Receiver<()>) {
         let (mut tasks, mut applied) = (JoinSet::new(), self.node.applied());
         let mut names = Vec::new();
         applied.mark_changed();
         loop {
             tokio::select! {
-                _ = &mut ended => {
+                _ = &mut stop_rx => {
                     tasks.shutdown().await;
                     return self.replicas.lock().clear();
                 }
@@ -111,7 +111,7 @@ impl Views {
                     self.definitions.lock().retain(|id, _| image.topic_by_id(*id).is_some());
                 }
                 Some(_) = tasks.join_next() => {}
-                () = sleep(SUPERVISE_EVERY), if !names.is_empty() => {}
+                () = sleep(SUPERVISE_INTERVAL), if !names.is_empty() => {}
             }
             for view in names.iter().filter_map(|name| self.view(name).ok()) {
                 self.start_replicas(&view, &mut tasks);
@@ -177,7 +177,7 @@ impl View {
         (0..self.readable_until_ms.len() as i32).collect()
     }
 
-    /// The source topic, or why the view is stopped for good.
+    /// Returns the source topic, or the reason why the view is permanently stopped.
     fn source(&self, image: &Image) -> Result<Arc<Topic>, String> {
         image.topic_by_id(self.source_id).cloned().ok_or_else(|| {
             let source = &self.mapper.definition().source;
@@ -186,16 +186,16 @@ impl View {
     }
 
     /// The value of `weir.view.resume`.
-    fn resume(&self, image: &Image) -> i64 {
+    fn resume_setting(&self, image: &Image) -> i64 {
         let text = image.overrides(ResourceType::Topic, &self.name).get(RESUME_SETTING);
         text.and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
 }
 
-impl Running {
-    /// After this no view appends anything.
-    pub(crate) async fn end(self) {
-        drop(self.ending);
+impl ViewsTask {
+    /// Stops the task. No view appends after this returns.
+    pub(crate) async fn stop(self) {
+        drop(self.stop_tx);
         let _ = self.task.await;
     }
 }

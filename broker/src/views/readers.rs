@@ -1,6 +1,7 @@
 //! Freshness of reads, and the state of views. Both work on a broker that has no replica of the view.
 //!
-//! A read is released by a *committed* checkpoint, seen on the leader. The read itself is linearizable, so it sees that checkpoint's rows.
+//! A waiting read proceeds after the leader sees a *committed* checkpoint. The read is linearizable, so it sees that
+//! checkpoint's rows.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,13 +14,13 @@ use tokio::time::{sleep, timeout};
 use weir_view::{Description, PartitionStatus, ViewState};
 
 use super::replica::Replica;
-use super::rpc::{Goal, MAX_WAIT, Query, to_json};
+use super::rpc::{FreshnessGoal, MAX_WAIT, Query, to_json};
 use super::{View, Views};
 
-/// How long plain reads trust that a partition is running.
-const READABLE_MS: u64 = 1_000;
-/// The pause before a leader is asked again after a failure.
-const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long reads without a freshness requirement cache that a partition is running.
+const STATUS_CACHE_MS: u64 = 1_000;
+/// Backoff after a failed request to a leader.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How long a plain read waits for the leaders of its partitions.
 const LEADER_WAIT: Duration = Duration::from_secs(10);
 
@@ -45,10 +46,10 @@ impl ViewService for Views {
                 };
             }
             let reached = async {
-                let goal = self.goal(&view, &freshness).await?;
+                let goal = self.freshness_goal(&view, &freshness).await?;
                 let is_readable =
                     |_, it: &PartitionStatus| goal.is_met(it) && (it.stopped.is_none() || !goal.needs_built);
-                self.reach(&view, partitions, Some(&goal), is_readable, &mut String::new())
+                self.wait_for_partitions(&view, partitions, Some(&goal), is_readable, &mut String::new())
                     .await
             };
             timeout(freshness.timeout, reached).await.unwrap_or(Err(Error::Timeout))
@@ -58,7 +59,7 @@ impl ViewService for Views {
     fn describe(self: Arc<Self>, view: String) -> Task<Result<Bytes>> {
         Box::pin(async move {
             let view = self.view(&view).map_err(Error::Unavailable)?;
-            // In this order, a view that keeps up has no lag.
+            // Read the source's end offsets before the statuses, so that a caught-up view shows no lag.
             let ends = self.source_ends(&view).await.ok();
             let statuses = self.statuses(&view, &view.partitions(), None).await;
             let definition = view.mapper.definition();
@@ -75,13 +76,13 @@ impl ViewService for Views {
                 reason: redact_view_reason(&status.stopped.or(status.paused)?).to_owned(),
             })
         };
-        self.led().into_iter().filter_map(problem).collect()
+        self.led_partitions().into_iter().filter_map(problem).collect()
     }
 }
 
 impl Views {
     /// The view partitions that this broker leads, in order.
-    pub(super) fn led(&self) -> Vec<(Arc<Replica>, PartitionStatus)> {
+    pub(super) fn led_partitions(&self) -> Vec<(Arc<Replica>, PartitionStatus)> {
         let mut replicas: Vec<_> = self.replicas.lock().values().cloned().collect();
         replicas.retain(|it| it.partition.leader_epoch().is_some());
         replicas.sort_by_key(|it| (it.view.name.clone(), it.partition.id.partition));
@@ -93,32 +94,32 @@ impl Views {
         &self,
         view: &View,
         index: i32,
-        goal: Option<&Goal>,
+        goal: Option<&FreshnessGoal>,
     ) -> Result<PartitionStatus, String> {
         let replica = self
             .replica(view, index)
             .filter(|it| it.partition.leader_epoch().is_some());
         let replica = replica.ok_or_else(|| format!("broker {} is not its leader yet", self.node.meta().node_id))?;
         let mut reports = replica.report.subscribe();
-        let settled = async {
+        let done = async {
             loop {
                 reports.mark_unchanged();
-                let is_settled = |it: PartitionStatus| goal.is_none_or(|goal| goal.is_met(&it) || it.stopped.is_some());
-                if self.known_status(&replica).is_some_and(is_settled) {
+                let is_done = |it: PartitionStatus| goal.is_none_or(|goal| goal.is_met(&it) || it.stopped.is_some());
+                if self.known_status(&replica).is_some_and(is_done) {
                     return;
                 }
-                let _waiting = Waiting::new(&replica);
-                // An idle source is confirmed without a new checkpoint.
-                let _ = timeout(RETRY_AFTER, reports.changed()).await;
+                let _waiting = WaiterGuard::new(&replica);
+                // Also poll, because catching up with an idle source writes no new checkpoint.
+                let _ = timeout(RETRY_BACKOFF, reports.changed()).await;
             }
         };
-        let _ = timeout(MAX_WAIT, settled).await;
+        let _ = timeout(MAX_WAIT, done).await;
         self.known_status(&replica)
             .ok_or_else(|| "its leader is starting it".to_owned())
     }
 
-    /// Only a leader that has read from the source knows that the view is not paused, and that its checkpoint does not have offsets
-    /// which a restored source has lost.
+    /// Returns `None` until the status is reliable. A leader must first read from the source to know that the view is
+    /// not paused, and that its checkpoint is not ahead of a restored source.
     fn known_status(&self, replica: &Replica) -> Option<PartitionStatus> {
         let is_loaded = replica.report.borrow().is_loaded;
         let has_started = replica.stall.lock().has_started(Instant::now());
@@ -148,7 +149,7 @@ impl Views {
         let mut problem = "its leaders do not respond".to_owned();
         let is_readable = |partition, status: &PartitionStatus| match status.state() {
             ViewState::Running => {
-                until_ms(&partition).store(now_ms + READABLE_MS, Ordering::Relaxed);
+                until_ms(&partition).store(now_ms + STATUS_CACHE_MS, Ordering::Relaxed);
                 true
             }
             ViewState::Building => freshness.allows_building,
@@ -157,18 +158,19 @@ impl Views {
         };
         let checked = timeout(
             LEADER_WAIT,
-            self.reach(view, partitions, None, is_readable, &mut problem),
+            self.wait_for_partitions(view, partitions, None, is_readable, &mut problem),
         )
         .await;
         checked.map_err(|_| Error::Unavailable(format!("the state of view '{}' is unknown: {problem}", view.name)))?
     }
 
-    /// Waits until all partitions are readable. Without a goal, they must be so already. `problem` gets the last failure.
-    async fn reach(
+    /// Waits until all partitions are readable. Without a `goal`, an unreadable partition is an error. `problem`
+    /// receives the last failure.
+    async fn wait_for_partitions(
         self: &Arc<Self>,
         view: &View,
         mut partitions: Vec<i32>,
-        goal: Option<&Goal>,
+        goal: Option<&FreshnessGoal>,
         is_readable: impl Fn(i32, &PartitionStatus) -> bool,
         problem: &mut String,
     ) -> Result<()> {
@@ -182,7 +184,9 @@ impl Views {
             for (partition, status) in std::mem::take(&mut partitions).into_iter().zip(statuses) {
                 match status {
                     Ok(status) if is_readable(partition, &status) => continue,
-                    Ok(status) if status.stopped.is_some() || goal.is_none() => return Err(unreadable(view, &status)),
+                    Ok(status) if status.stopped.is_some() || goal.is_none() => {
+                        return Err(unreadable_error(view, &status));
+                    }
                     Ok(_) => {}
                     Err(reason) => *problem = reason,
                 }
@@ -191,17 +195,17 @@ impl Views {
             if has_failed {
                 self.view_by_id(view.id)
                     .map_err(|_| Error::Unavailable(format!("view '{}' was deleted", view.name)))?;
-                sleep(RETRY_AFTER).await;
+                sleep(RETRY_BACKOFF).await;
             }
         }
         Ok(())
     }
 
-    async fn goal(self: &Arc<Self>, view: &View, freshness: &Freshness) -> Result<Goal> {
+    async fn freshness_goal(self: &Arc<Self>, view: &View, freshness: &Freshness) -> Result<FreshnessGoal> {
         let source = || view.source(&self.node.image()).map_err(Error::Unavailable);
         let unknown = |count: usize| freshness.min_offsets.iter().find(|(it, _)| *it as usize >= count);
         if freshness.fresh || unknown(source()?.partitions.len()).is_some() {
-            // The source may have just grown.
+            // The source may have just gained partitions.
             self.tables.know_newest().await?;
         }
         let topic = source()?;
@@ -216,7 +220,7 @@ impl Views {
             .min_offsets
             .iter()
             .map(|(it, offset)| (*it, offset.saturating_add(1)));
-        let mut goal = Goal {
+        let mut goal = FreshnessGoal {
             ends: ends.collect(),
             needs_built: !freshness.stale,
         };
@@ -224,7 +228,7 @@ impl Views {
             goal.ends.extend(loop {
                 match self.source_ends(view).await {
                     Ok(ends) => break ends,
-                    Err(_) => sleep(RETRY_AFTER).await,
+                    Err(_) => sleep(RETRY_BACKOFF).await,
                 }
             });
         }
@@ -234,7 +238,9 @@ impl Views {
     async fn source_ends(self: &Arc<Self>, view: &View) -> Result<Vec<(i32, i64)>, String> {
         let source = view.source(&self.node.image())?;
         let partitions: Vec<_> = (0..source.partitions.len() as i32).collect();
-        let ends = self.gather::<i64>(view, (&source, &partitions), Query::Ends).await;
+        let ends = self
+            .query_leaders::<i64>(view, (&source, &partitions), Query::Ends)
+            .await;
         (0..).zip(ends).map(|(partition, end)| Ok((partition, end?))).collect()
     }
 
@@ -242,24 +248,24 @@ impl Views {
         self: &Arc<Self>,
         view: &View,
         partitions: &[i32],
-        goal: Option<&Goal>,
+        goal: Option<&FreshnessGoal>,
     ) -> Vec<Result<PartitionStatus, String>> {
         let Some(topic) = self.node.image().topic_by_id(view.id).cloned() else {
             return vec![Err("the view was deleted".to_owned()); partitions.len()];
         };
         let query = |partitions| Query::Status(partitions, goal.cloned());
-        self.gather(view, (&topic, partitions), query).await
+        self.query_leaders(view, (&topic, partitions), query).await
     }
 }
 
-impl Goal {
+impl FreshnessGoal {
     fn is_met(&self, status: &PartitionStatus) -> bool {
         let checkpoint = status.checkpoint.as_ref();
         checkpoint.is_some_and(|it| it.has_reached(&self.ends) && (it.is_built || !self.needs_built))
     }
 }
 
-fn unreadable(view: &View, status: &PartitionStatus) -> Error {
+fn unreadable_error(view: &View, status: &PartitionStatus) -> Error {
     let name = &view.name;
     Error::Unavailable(match (&status.stopped, &status.paused) {
         (None, Some(reason)) if !status.is_built() => {
@@ -278,19 +284,19 @@ fn unreadable(view: &View, status: &PartitionStatus) -> Error {
     })
 }
 
-/// Makes the leader write its progress at once.
-struct Waiting<'a>(&'a Replica);
+/// Registers a waiting reader until dropped, which makes the leader checkpoint immediately.
+struct WaiterGuard<'a>(&'a Replica);
 
-impl<'a> Waiting<'a> {
+impl<'a> WaiterGuard<'a> {
     fn new(replica: &'a Replica) -> Self {
-        replica.waiting.fetch_add(1, Ordering::AcqRel);
-        replica.awaited.notify_one();
-        Waiting(replica)
+        replica.waiters.fetch_add(1, Ordering::AcqRel);
+        replica.new_waiter.notify_one();
+        WaiterGuard(replica)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
-        self.0.waiting.fetch_sub(1, Ordering::AcqRel);
+        self.0.waiters.fetch_sub(1, Ordering::AcqRel);
     }
 }

@@ -21,13 +21,13 @@ use super::stall::StallDetector;
 use super::{View, Views};
 
 /// How often a follower applies its log and checks whether it leads.
-const FOLLOW_EVERY: Duration = Duration::from_millis(100);
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a repeated failure.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The pause before a discarded state is loaded again.
-const RELOAD_AFTER: Duration = Duration::from_secs(60);
-/// The minimum time between two passes that free the stamps of old tombstones.
-const FORGET_EVERY_MS: i64 = 600_000;
+const RELOAD_BACKOFF: Duration = Duration::from_secs(60);
+/// Minimum time between two passes that drop old tombstones from the in-memory state.
+const PURGE_INTERVAL_MS: i64 = 600_000;
 const READ_BYTES: u64 = 1 << 20;
 
 /// The part of a replica that readers and metrics see.
@@ -36,10 +36,10 @@ pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     pub(super) report: watch::Sender<Report>,
     pub(super) stall: Mutex<StallDetector>,
-    /// Readers that wait for progress.
-    pub(super) waiting: AtomicUsize,
-    /// Notified when one begins to wait.
-    pub(super) awaited: Notify,
+    /// The number of readers waiting for progress.
+    pub(super) waiters: AtomicUsize,
+    /// Notified when a reader starts waiting.
+    pub(super) new_waiter: Notify,
 }
 
 #[derive(Default)]
@@ -60,7 +60,7 @@ pub(super) struct Task {
     pub(super) applied: i64,
     /// A time at which the log had no committed records beyond `applied`.
     checked_ms: i64,
-    forgotten_ms: i64,
+    purged_ms: i64,
     memory: ViewMemory,
     /// Whether the state is too large or, after a panic, unreliable.
     must_reload: bool,
@@ -73,15 +73,15 @@ impl Replica {
             partition,
             report: watch::Sender::default(),
             stall: Mutex::new(StallDetector::new(Instant::now())),
-            waiting: AtomicUsize::new(0),
-            awaited: Notify::new(),
+            waiters: AtomicUsize::new(0),
+            new_waiter: Notify::new(),
         }
     }
 
     pub(super) fn status(&self, views: &Views) -> PartitionStatus {
-        let paused = self.stall.lock().reason(Instant::now());
+        let paused = self.stall.lock().pause_reason(Instant::now());
         let (image, report) = (views.node.image(), self.report.borrow());
-        let resume = self.view.resume(&image);
+        let resume = self.view.resume_setting(&image);
         let stopped = report.checkpoint.as_ref().and_then(|it| it.stop_reason(resume));
         PartitionStatus {
             broker: views.node.meta().node_id,
@@ -105,23 +105,23 @@ pub(super) async fn run(views: Arc<Views>, replica: Arc<Replica>) {
     while task.is_open() {
         let result = AssertUnwindSafe(task.step(&mut table)).catch_unwind().await;
         task.must_reload |= result.is_err();
-        let mut pause = FOLLOW_EVERY;
+        let mut pause = FOLLOW_INTERVAL;
         if let Err(problem) = result.unwrap_or_else(|_| Err("internal error: see the broker's log".to_owned())) {
             tracing::debug!(partition = %replica.partition, problem, "the view cannot continue; will retry");
             replica.stall.lock().record_failure(problem, Instant::now());
             if failed_at
                 .replace(Instant::now())
-                .is_some_and(|at| at.elapsed() < 10 * RETRY_AFTER)
+                .is_some_and(|at| at.elapsed() < 10 * RETRY_BACKOFF)
             {
-                pause = RETRY_AFTER;
+                pause = RETRY_BACKOFF;
             }
         }
         if task.must_reload {
-            (task, table, pause) = (Task::new(&views, &replica), None, RELOAD_AFTER);
+            (task, table, pause) = (Task::new(&views, &replica), None, RELOAD_BACKOFF);
         }
         let until = Instant::now() + pause;
         while task.is_open() && Instant::now() < until {
-            sleep(FOLLOW_EVERY).await;
+            sleep(FOLLOW_INTERVAL).await;
         }
     }
     views.replicas.lock().remove(&replica.partition.id);
@@ -136,7 +136,7 @@ impl Task {
             state: State::new(is_aggregate, Uuid::new_v4().as_u64_pair().1),
             applied: 0,
             checked_ms: 0,
-            forgotten_ms: 0,
+            purged_ms: 0,
             memory: views.tables.view_memory(),
             must_reload: false,
         }
@@ -148,7 +148,7 @@ impl Task {
         current.is_some_and(|current| Arc::ptr_eq(&current, partition))
     }
 
-    /// Follows the log, or leads for as long as it can.
+    /// Catches up with the log, then runs the leader loop if this replica leads.
     async fn step(&mut self, table: &mut Option<Arc<Table>>) -> Result<(), String> {
         let partition = self.replica.partition.clone();
         self.catch_up().await?;
@@ -178,7 +178,7 @@ impl Task {
         while self.applied < limit.offset {
             block_in_place(|| self.apply_next(limit)).map_err(|it| format!("cannot read the view's log: {it}"))?;
             self.memory.set(self.state.bytes());
-            self.check_fits()?;
+            self.check_memory_limit()?;
             yield_now().await;
         }
         let absent_ms = std::mem::replace(&mut self.checked_ms, now_ms);
@@ -200,8 +200,8 @@ impl Task {
         });
         let clock_ms = checkpoint.map_or(0, |it| it.tombstone_clock_ms(absent_ms));
         replica.partition.hold_tombstone_clock(clock_ms);
-        if clock_ms - self.forgotten_ms >= FORGET_EVERY_MS {
-            self.forgotten_ms = clock_ms;
+        if clock_ms - self.purged_ms >= PURGE_INTERVAL_MS {
+            self.purged_ms = clock_ms;
             let kept_ms = replica.partition.settings().log.compaction.delete_retention_ms;
             block_in_place(|| self.state.forget_tombstones(clock_ms.saturating_sub(kept_ms)));
             self.memory.set(self.state.bytes());
@@ -209,8 +209,8 @@ impl Task {
         Ok(())
     }
 
-    /// Ends the load of a state that was written under a higher memory limit, which would keep all tables from growing.
-    fn check_fits(&mut self) -> Result<(), String> {
+    /// Aborts loading a state written under a higher memory limit, which would keep all tables from growing.
+    fn check_memory_limit(&mut self) -> Result<(), String> {
         let limit = self.views.tables.memory().bound();
         self.must_reload =
             !self.replica.report.borrow().is_loaded && self.state.bytes() > limit.saturating_add(limit / 8);

@@ -18,9 +18,9 @@ use super::{View, Views};
 
 /// The longest time that a leader holds a request while it waits for progress.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(1);
-/// The limit for a pull, which may wait for a mapper, the disk and the schema registry.
+/// Timeout for a pull, which may wait for a mapper, the disk and the schema registry.
 const PULL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The limit for other requests.
+/// Timeout for requests other than pulls.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub(super) struct Request {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Query {
-    /// The next shares of a view partition, from these source partitions.
+    /// Fetches the next mapped records for a view partition from these source partitions.
     Pull {
         view_partition: i32,
         positions: Vec<(i32, Position)>,
@@ -40,19 +40,19 @@ pub(super) enum Query {
     /// The last stable offsets of these source partitions.
     Ends(Vec<i32>),
     /// The status of these view partitions, preferably after they have met the goal.
-    Status(Vec<i32>, Option<Goal>),
+    Status(Vec<i32>, Option<FreshnessGoal>),
 }
 
-/// What a reader waits for.
+/// The progress that a reader waits for.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Goal {
+pub(super) struct FreshnessGoal {
     /// Source partitions, each with the offset below which the view needs all records.
     pub(super) ends: Vec<(i32, i64)>,
     pub(super) needs_built: bool,
 }
 
 impl Views {
-    /// Serves a request of this or another broker. The response to an unreadable one is empty.
+    /// Handles a request from this or another broker. A malformed request gets an empty response.
     pub(super) async fn respond(self: Arc<Self>, request: Bytes) -> Bytes {
         let Ok(Request { view, query }) = serde_json::from_slice(&request) else {
             return Bytes::new();
@@ -101,7 +101,7 @@ impl Views {
             Query::Pull { .. } => PULL_TIMEOUT,
             Query::Ends(_) | Query::Status(..) => TIMEOUT,
         };
-        // A frozen broker keeps its connections open.
+        // Also watch the broker's liveness, because a frozen broker keeps its connections open.
         let silent = async {
             tokio::time::sleep(2 * MAX_WAIT).await;
             while self.node.is_known_to_run(broker) {
@@ -120,7 +120,7 @@ impl Views {
     }
 
     /// Asks the leaders of `partitions` of `topic`, and returns the results in the same order.
-    pub(super) async fn gather<T: DeserializeOwned>(
+    pub(super) async fn query_leaders<T: DeserializeOwned>(
         self: &Arc<Self>,
         view: &View,
         (topic, partitions): (&Topic, &[i32]),
@@ -134,7 +134,12 @@ impl Views {
         let mut results = BTreeMap::new();
         for (partitions, response) in join_all(calls).await {
             let decoded = response.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|it| it.to_string()));
-            results.extend(partitions.iter().copied().zip(each_or_all(decoded, partitions.len())));
+            results.extend(
+                partitions
+                    .iter()
+                    .copied()
+                    .zip(per_partition_results(decoded, partitions.len())),
+            );
         }
         let result = |partition: &i32| {
             let result = results.remove(partition).expect("partitions are distinct");
@@ -150,8 +155,11 @@ impl Views {
     }
 }
 
-/// Exactly `count` results: those of the response, or its error for each.
-pub(super) fn each_or_all<T>(response: Result<Vec<Result<T, String>>, String>, count: usize) -> Vec<Result<T, String>> {
+/// Returns exactly `count` results. If the whole request failed, each result is that error.
+pub(super) fn per_partition_results<T>(
+    response: Result<Vec<Result<T, String>>, String>,
+    count: usize,
+) -> Vec<Result<T, String>> {
     let problem = match response {
         Ok(results) if results.len() == count => return results,
         Ok(_) => "the response does not match the request".to_owned(),

@@ -22,17 +22,17 @@ use super::{View, Views};
 
 /// A pull reads a partition until it has this many bytes of log or of changes, and finishes that batch.
 const PARTITION_BYTES: usize = 512 << 10;
-/// It stops within the batch at this many bytes of changes.
+/// A pull stops in the middle of a batch at this many bytes of changes.
 const MAX_SHARE_BYTES: usize = 4 * PARTITION_BYTES;
 /// After this many bytes of log and changes, the remaining partitions wait for the next pull.
 const PULL_BYTES: usize = 4 << 20;
-/// Bytes of a cache entry beyond its changes.
-const ENTRY_BYTES: usize = 256;
+/// Fixed memory overhead of a cache entry.
+const ENTRY_OVERHEAD: usize = 256;
 
-/// Ends the wait of a pull when a download from the remote store ends.
-struct Downloaded(Arc<Notify>);
+/// Wakes a waiting pull when a download from the remote store finishes.
+struct DownloadWaker(Arc<Notify>);
 
-impl Wake for Downloaded {
+impl Wake for DownloadWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_one();
     }
@@ -51,7 +51,7 @@ impl Views {
         for (index, from) in positions {
             sources.push(self.source_at(view, *index, *from).await);
         }
-        // After the offsets are sampled, so that no record that follows a revocation is read.
+        // Authorize after sampling the offsets, so that no record written after an ACL revocation is read.
         if let Err(reason) = self.authorize_owner(view) {
             return vec![Err(reason); positions.len()];
         }
@@ -70,12 +70,12 @@ impl Views {
 
     /// The last stable offset, read linearizably.
     pub(super) async fn source_end(&self, view: &View, index: i32) -> Result<i64, String> {
-        let partition = self.led_source(view, index)?;
-        confirm(&partition).await?;
+        let partition = self.source_if_leader(view, index)?;
+        await_read_index(&partition).await?;
         Ok(Visible::of(partition.reader()).stable.offset)
     }
 
-    /// Checks the owner as if it were a consumer. A view that an earlier release created has none, and always reads.
+    /// Authorizes the view's owner as a consumer. Views from earlier releases have no owner and always pass.
     fn authorize_owner(&self, view: &View) -> Result<(), String> {
         let (access, image) = (&self.context.access, self.node.image());
         let topic = image.topic_by_id(view.id).ok_or("the view was deleted")?;
@@ -97,18 +97,18 @@ impl Views {
         }
     }
 
-    fn led_source(&self, view: &View, index: i32) -> Result<Arc<Partition>, String> {
+    fn source_if_leader(&self, view: &View, index: i32) -> Result<Arc<Partition>, String> {
         let partition = self.node.topics().partition_by_id(view.source_id, index);
         let led = partition.filter(|it| it.established_epoch().is_some());
         led.ok_or_else(|| format!("broker {} is not its leader", self.node.meta().node_id))
     }
 
-    /// Waits until some partition can be read: for a download in any case, and for new records if it may.
+    /// Waits until a partition is readable: always for a remote download, and for new records if `may_wait`.
     async fn await_records(&self, view: &View, positions: &[(i32, Position)], may_wait: bool) {
         let (woken, mut waits) = (Arc::new(Notify::new()), may_wait);
-        let waker = Waker::from(Arc::new(Downloaded(woken.clone())));
+        let waker = Waker::from(Arc::new(DownloadWaker(woken.clone())));
         for (index, from) in positions {
-            let Ok(partition) = self.led_source(view, *index) else {
+            let Ok(partition) = self.source_if_leader(view, *index) else {
                 return;
             };
             if may_wait {
@@ -137,16 +137,16 @@ impl Views {
         index: i32,
         from: Position,
     ) -> Result<(Arc<Partition>, Visible, SourceBounds), String> {
-        let partition = self.led_source(view, index)?;
+        let partition = self.source_if_leader(view, index)?;
         if let Some((Loss::Diverged, _)) = bounds(&self.node, &partition, from).1.loss(from) {
             // A deposed leader also lacks records that the view has read. That must not stop the view.
-            confirm(&partition).await?;
+            await_read_index(&partition).await?;
         }
         let (visible, bounds) = bounds(&self.node, &partition, from);
         Ok((partition, visible, bounds))
     }
 
-    /// Adds the next piece of the log to a share. Returns the bytes read: none while they are being downloaded.
+    /// Maps the next part of the log into `share`. Returns the bytes read, which is 0 while a download is pending.
     fn read(
         &self,
         view: &View,
@@ -162,7 +162,7 @@ impl Views {
         let (bytes, aborted) = match read.map_err(|it| it.to_string())? {
             TieredRead::Local(Some(fetched)) => (fetched.slice.read().map_err(|it| it.to_string())?, fetched.aborted),
             TieredRead::Remote(batches) => (batches.parts.concat(), batches.aborted),
-            // The view stays paused while a failed download is repeated.
+            // Keep the view paused while a failed download is retried.
             TieredRead::Pending => {
                 let failure = self.node.remote_status(partition).and_then(|status| status.read_error);
                 return failure.map_or(Ok(0), Err);
@@ -190,12 +190,12 @@ impl Views {
                 return Err(corrupt(&"its offsets go back"));
             }
             let is_hidden = header.attributes.is_control() || aborted.of(&header).is_some();
-            share.push(&*self.mapped(view, partition, (&header, batch), is_hidden)?);
+            share.push(&*self.map_batch(view, partition, (&header, batch), is_hidden)?);
         }
         Ok(bytes.len())
     }
 
-    fn mapped(
+    fn map_batch(
         &self,
         view: &View,
         partition: &Partition,
@@ -240,8 +240,8 @@ impl Views {
                 .map(&record, &decode, &mut mapped)
                 .map_err(|it| it.to_string())?;
         }
-        let (bytes, mapped) = (ENTRY_BYTES + mapped.bytes(), Arc::new(mapped));
-        // A view of one partition reads a batch again only if its share was cut.
+        let (bytes, mapped) = (ENTRY_OVERHEAD + mapped.bytes(), Arc::new(mapped));
+        // With a single view partition, a batch is read again only if a pull stopped in the middle of it.
         if view.readable_until_ms.len() > 1 || bytes > MAX_SHARE_BYTES - PARTITION_BYTES {
             self.cache.insert(key, mapped.clone(), bytes);
         }
@@ -254,14 +254,14 @@ impl Views {
             registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
         registry.row(value).map_err(|error| match error {
             SchemaError::Away(reason) => DecodeError::Unavailable(reason),
-            // The registry's reasons can quote the record.
+            // Omit the registry's message, because it can quote the record.
             SchemaError::NoSchema(_) => DecodeError::Invalid("the record's schema is not registered".to_owned()),
             SchemaError::Unfit(_) => DecodeError::Invalid("the record does not match a registered schema".to_owned()),
         })
     }
 }
 
-/// The decompressed records of a batch whose CRC is right.
+/// Verifies a batch's CRC and returns its decompressed records.
 pub(super) fn checked_records<'b>(
     partition: &Partition,
     header: &BatchHeader,
@@ -270,7 +270,7 @@ pub(super) fn checked_records<'b>(
     verify(partition, header, batch)?;
     let records = &batch[HEADER_LEN..];
     Ok(match header.attributes.codec()? {
-        // A batch that compaction has emptied may not even have an empty stream.
+        // A batch emptied by compaction may have no compressed stream at all.
         codec if codec == Codec::None || header.record_count == 0 => records.into(),
         codec => decompress(codec, records, partition.settings().rules.max_decompressed_bytes)?.into(),
     })
@@ -303,7 +303,8 @@ fn bounds(node: &Node, partition: &Partition, from: Position) -> (Visible, Sourc
     (visible, bounds)
 }
 
-/// Where the epoch of a position inside the remote log ends. No record there can be read before the manifest is loaded.
+/// Returns the end offset of `from`'s leader epoch in the remote log. `None` before the manifest is loaded is safe,
+/// because no remote record can be read until then.
 fn remote_epoch_end(node: &Node, partition: &Partition, from: Position) -> Option<i64> {
     let pointer = partition
         .remote_pointer()
@@ -320,7 +321,7 @@ fn remote_epoch_end(node: &Node, partition: &Partition, from: Position) -> Optio
 }
 
 /// Waits until the replica has everything that any leader has committed.
-async fn confirm(partition: &Arc<Partition>) -> Result<(), String> {
+async fn await_read_index(partition: &Arc<Partition>) -> Result<(), String> {
     let Some(readable) = partition.readable() else {
         return Ok(());
     };

@@ -1,17 +1,17 @@
-//! Decides whether a view partition is paused. It is if some source partition makes no progress, whether or not the cause is known.
+//! Detects a paused view partition: one where some source partition makes no progress, with or without a known error.
 
 use std::time::{Duration, Instant};
 
-/// How long a failure may prevent progress, so that an election does not pause the view.
+/// Grace period after a failure, so that a leader election does not pause the view.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long there may be no progress without a failure.
+/// Maximum time without progress if no failure was reported.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Added to it for each source partition, because partitions with a backlog take turns.
-const TURN: Duration = Duration::from_millis(100);
+/// Added to `STALL_TIMEOUT` for each source partition, because partitions with a backlog are read in turn.
+const TIMEOUT_PER_PARTITION: Duration = Duration::from_millis(100);
 
-/// Outlives the leader's retries, so that neither they nor another partition's progress hide a stall.
+/// Tracks each source partition across retries, so neither a retry nor another partition hides a stall.
 pub(super) struct StallDetector {
-    /// Since when progress is expected.
+    /// When tracking started.
     since: Instant,
     /// When each source partition last advanced or had nothing to read.
     progress: Vec<Option<Instant>>,
@@ -31,7 +31,7 @@ impl StallDetector {
         }
     }
 
-    /// Sets the source's number of partitions. One that is added later has its time counted from now.
+    /// Sets the number of source partitions. The timeout of a partition added later starts at `now`.
     pub(super) fn track(&mut self, partitions: usize, now: Instant) {
         let is_added = !self.progress.is_empty();
         self.progress.resize(partitions, is_added.then_some(now));
@@ -63,7 +63,7 @@ impl StallDetector {
     }
 
     /// Why the view is paused, if it is.
-    pub(super) fn reason(&self, now: Instant) -> Option<String> {
+    pub(super) fn pause_reason(&self, now: Instant) -> Option<String> {
         let slowest = self.progress.iter().zip(0..).min();
         let last = slowest.and_then(|(at, _)| *at).unwrap_or(self.since);
         if let Some((at, reason)) = &self.failure
@@ -74,7 +74,7 @@ impl StallDetector {
         }
         let stalled = now.saturating_duration_since(last.max(self.busy_at));
         let seconds = stalled.as_secs();
-        (stalled >= STALL_TIMEOUT + TURN * self.progress.len() as u32).then(|| match slowest {
+        (stalled >= STALL_TIMEOUT + TIMEOUT_PER_PARTITION * self.progress.len() as u32).then(|| match slowest {
             Some((_, partition)) => format!("no progress on source partition {partition} for {seconds} s"),
             None => format!("its leader has been loading it, or waiting for a quorum, for {seconds} s"),
         })
@@ -90,29 +90,29 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut stall = StallDetector::new(start);
-        assert!(stall.reason(at(31)).unwrap().contains("loading"));
+        assert!(stall.pause_reason(at(31)).unwrap().contains("loading"));
         stall.track(2, start);
         stall.record_progress(0, at(1));
         assert!(!stall.has_started(at(1)));
         stall.record_progress(0, at(29));
-        assert!(stall.has_started(at(29)) && stall.reason(at(29)).is_none());
+        assert!(stall.has_started(at(29)) && stall.pause_reason(at(29)).is_none());
         assert_eq!(
-            stall.reason(at(31)).unwrap(),
+            stall.pause_reason(at(31)).unwrap(),
             "no progress on source partition 1 for 31 s"
         );
 
         stall.record_progress(1, at(31));
         stall.record_failure("full".to_owned(), at(32));
-        assert!(stall.reason(at(32)).is_none());
+        assert!(stall.pause_reason(at(32)).is_none());
         stall.record_progress(0, at(36));
-        assert_eq!(stall.reason(at(36)).unwrap(), "full");
+        assert_eq!(stall.pause_reason(at(36)).unwrap(), "full");
 
         stall.record_progress(1, at(37));
         stall.track(3, at(37));
-        assert_eq!(stall.reason(at(50)), None);
+        assert_eq!(stall.pause_reason(at(50)), None);
 
         stall.record_failure("no leader".to_owned(), at(50));
         stall.record_busy(at(90));
-        assert_eq!(stall.reason(at(91)), None);
+        assert_eq!(stall.pause_reason(at(91)), None);
     }
 }

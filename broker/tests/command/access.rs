@@ -1,9 +1,9 @@
-//! `weir acl`, and an authorizer in a process. On a plain listener everybody is ANONYMOUS.
+//! `weir acl` against a broker with an authorizer. On a plaintext listener, every client is ANONYMOUS.
 
 use crate::starter::Weir;
 
 #[test]
-fn rules_are_made_explained_obeyed_removed_and_noted() {
+fn acls_are_created_explained_enforced_removed_and_audited() {
     let notes = tempfile::tempdir().unwrap();
     let audit = notes.path().join("audit.log");
     let audit_to = format!("weir.audit.to=file:{}", audit.display());
@@ -15,7 +15,7 @@ fn rules_are_made_explained_obeyed_removed_and_noted() {
     ];
     let settings: Vec<&str> = settings.iter().flat_map(|setting| ["--set", setting]).collect();
     let mut weir = Weir::open(tempfile::tempdir().unwrap(), &settings);
-    let run = |line: &str| weir.say(&line.split(' ').collect::<Vec<_>>());
+    let run = |line: &str| weir.cli(&line.split(' ').collect::<Vec<_>>());
     let said = |line: &str| {
         let said = run(line);
         (said.code, said.out.trim().to_owned())
@@ -83,8 +83,8 @@ fn rules_are_made_explained_obeyed_removed_and_noted() {
 }
 
 #[test]
-fn without_an_authorizer_the_tool_says_how_to_get_one() {
-    let said = Weir::start().say(&["acl", "list"]);
+fn acl_command_explains_how_to_enable_authorizer() {
+    let said = Weir::start().cli(&["acl", "list"]);
     assert!(
         said.code == Some(1) && said.err.contains("authorizer.class.name"),
         "{}",

@@ -1,4 +1,4 @@
-//! How a tool finds its cluster, and what it says when it cannot; profiles, a watch, names for the shell.
+//! How the CLI connects to a cluster and reports failures; profiles, `--watch` and shell completion.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::starter::{Weir, said, weir};
+use crate::starter::{Weir, captured, weir};
 
 #[test]
-fn without_a_broker_it_is_said_what_to_do() {
-    let alone = said(weir().args(["topic", "list", "-b", "127.0.0.1:1"]).output().unwrap());
+fn connection_failure_suggests_bootstrap_server_flag() {
+    let alone = captured(weir().args(["topic", "list", "-b", "127.0.0.1:1"]).output().unwrap());
     assert_eq!(alone.code, Some(1));
     assert!(
         alone.err.contains("cannot connect to a broker at 127.0.0.1:1") && alone.err.contains("--bootstrap-server")
@@ -19,7 +19,7 @@ fn without_a_broker_it_is_said_what_to_do() {
 }
 
 #[test]
-fn a_broker_by_itself_leads_what_it_has() {
+fn standalone_broker_leads_all_partitions() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t", "-p", "2"], "");
     let status = weir.json(&["cluster", "status"]);
@@ -28,11 +28,11 @@ fn a_broker_by_itself_leads_what_it_has() {
     assert_eq!(status["lacking"], serde_json::json!([]), "{status}");
 }
 
-/// An advertised address that nobody can reach, the classic of containers, is told at once, with what to set. So is one that
-/// leads elsewhere, as that of the broker which a new one is tried beside.
+/// An unreachable advertised address is a common mistake with containers. The CLI fails fast and names the setting,
+/// also if the address leads to another cluster or service.
 #[test]
-fn a_wrong_advertised_address_is_told_at_once() {
-    // No name server is asked for a part of a name that is too long.
+fn cli_fails_fast_on_wrong_advertised_address() {
+    // An overlong DNS label fails without a query to a name server.
     let unknown = format!("{}:9092", "x".repeat(64));
     let other = Weir::start();
     let mut first = Weir::start();
@@ -55,7 +55,7 @@ fn a_wrong_advertised_address_is_told_at_once() {
             &["group", "describe", "g"],
             &["config", "list", "--broker", "1"],
         ] {
-            let said = said(weir.run(command, b"a\n"));
+            let said = captured(weir.run(command, b"a\n"));
             assert_eq!(said.code, Some(1), "{command:?}: {}", said.err);
             for part in [
                 advertised,
@@ -66,27 +66,27 @@ fn a_wrong_advertised_address_is_told_at_once() {
                 assert!(said.err.contains(part), "{command:?}: {part}: {}", said.err);
             }
         }
-        // What needs no other connection works, and says what it lacks.
-        let listed = weir.say(&["topic", "list"]);
+        // A command that needs only the bootstrap connection succeeds with a warning.
+        let listed = weir.cli(&["topic", "list"]);
         assert!(listed.code == Some(0) && listed.err.contains(reason), "{}", listed.err);
-        let health = weir.say(&["cluster", "health"]);
+        let health = weir.cli(&["cluster", "health"]);
         assert!(
             health.code == Some(1) && health.out.contains("advertises"),
             "{}",
             health.out
         );
-        // Well below the thirty seconds that anything may take, however busy the machine is.
+        // Well below the 30-second default timeout, even on a busy machine.
         assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
         data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
     }
 }
 
-/// The file of another broker may come with that one's address: clients would write there without a word.
+/// A copied config file may advertise the original broker, and clients would silently write there.
 #[test]
-fn an_advertised_address_of_another_cluster_is_told_at_the_start() {
+fn broker_warns_if_it_advertises_another_cluster() {
     let other = Weir::start();
     let log = tempfile::NamedTempFile::new().unwrap();
-    let _weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    let _weir = Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command
             .args(["--advertise", &other.kafka])
             .stderr(log.reopen().unwrap());
@@ -107,7 +107,7 @@ fn an_advertised_address_of_another_cluster_is_told_at_the_start() {
 }
 
 #[test]
-fn options_may_stand_before_the_command_and_profiles_name_clusters() {
+fn global_options_and_profiles_select_the_cluster() {
     let broker = Weir::start();
     broker.ok(&["topic", "create", "t"], "");
     let config = tempfile::tempdir().unwrap();
@@ -116,7 +116,7 @@ fn options_may_stand_before_the_command_and_profiles_name_clusters() {
         command
             .env("XDG_CONFIG_HOME", config.path())
             .envs(variables.iter().copied());
-        said(command.args(args).output().unwrap())
+        captured(command.args(args).output().unwrap())
     };
     let listed = |args: &[&str], variables: &[(&str, &str)]| {
         let said = run(&[args, &["topic", "list"]].concat(), variables);
@@ -157,7 +157,7 @@ fn options_may_stand_before_the_command_and_profiles_name_clusters() {
 }
 
 #[test]
-fn a_watch_tells_what_has_changed() {
+fn health_watch_prints_only_changes() {
     let mut weir = Weir::start();
     let folder = tempfile::tempdir().unwrap();
     let (out, err) = (folder.path().join("out"), folder.path().join("err"));
@@ -186,8 +186,8 @@ fn a_watch_tells_what_has_changed() {
     );
 }
 
-/// What a shell offers for the last word of a line.
-fn completed(line: &[&str]) -> String {
+/// Returns the shell completions for the last word of `line`.
+fn completions(line: &[&str]) -> String {
     let mut command = weir();
     command
         .env("WEIR_COMPLETE", "bash")
@@ -196,13 +196,13 @@ fn completed(line: &[&str]) -> String {
         .env("_CLAP_IFS", "\n")
         .env("_CLAP_COMPLETE_COMP_TYPE", "9")
         .env("_CLAP_COMPLETE_SPACE", "false");
-    let said = said(command.arg("--").args(line).output().unwrap());
+    let said = captured(command.arg("--").args(line).output().unwrap());
     assert_eq!(said.code, Some(0), "{line:?}: {}", said.err);
     said.out
 }
 
 #[test]
-fn shells_complete_names_of_the_cluster() {
+fn shell_completes_topic_and_group_names() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "orders", "other"], "");
     weir.ok(
@@ -218,17 +218,17 @@ fn shells_complete_names_of_the_cluster() {
         "",
     );
     let here = weir.kafka.as_str();
-    // A shell is not kept waiting, so on a busy machine the names may be there at another try.
+    // Completion has a short timeout, so retry on a busy machine.
     let offers = |line: &[&str], names: &str| {
-        let is_found = (0..100).any(|_| completed(line) == names);
-        assert!(is_found, "{line:?}: {}", completed(line));
+        let is_found = (0..100).any(|_| completions(line) == names);
+        assert!(is_found, "{line:?}: {}", completions(line));
     };
     offers(&["weir", "topic", "describe", "-b", here, "ord"], "orders");
     offers(&["weir", "-b", here, "consume", "o"], "orders\nother");
     offers(&["weir", "group", "describe", "-b", here, "b"], "billing");
     let begin = Instant::now();
     assert_eq!(
-        completed(&["weir", "topic", "describe", "-b", "127.0.0.1:1", "ord"]),
+        completions(&["weir", "topic", "describe", "-b", "127.0.0.1:1", "ord"]),
         ""
     );
     assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
@@ -236,9 +236,8 @@ fn shells_complete_names_of_the_cluster() {
     assert!(script.contains("WEIR_COMPLETE"), "{script}");
 }
 
-/// What an error advises can be pasted.
 #[test]
-fn commands_that_errors_name_work() {
+fn commands_suggested_in_errors_succeed() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     for wrong in [
@@ -250,7 +249,7 @@ fn commands_that_errors_name_work() {
         &["group", "describe", "nosuch"],
         &["produce", "missing"],
     ] {
-        let said = weir.say(wrong);
+        let said = weir.cli(wrong);
         assert!(said.code != Some(0), "{wrong:?}");
         let named: Vec<_> = said.err.split('`').skip(1).step_by(2).collect();
         assert!(!named.is_empty(), "{wrong:?}: {}", said.err);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::starter::Weir;
-use crate::tables::{ask, start};
+use crate::tables::{http, start};
 
 const ORDERS: &str = r#"a:{"name":"ann","total":5,"items":[{"sku":"a","qty":0},{"sku":"b","qty":5}]}
 b:{"name":"anton","total":10,"items":[{"sku":"a","qty":2,"tags":["red"]}]}
@@ -16,13 +16,13 @@ d:{"name":"bob","items":{"sku":"a"}}
 e:{"items":[]}
 "#;
 
-fn encoded(condition: &str) -> String {
+fn percent_encode(condition: &str) -> String {
     condition.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
 fn query(weir: &Weir, table: &str, condition: &str, more: &str) -> Value {
-    let request = format!("GET /kv/{table}?where={}{more}", encoded(condition));
-    let answer = ask(weir, &request, &[], "");
+    let request = format!("GET /kv/{table}?where={}{more}", percent_encode(condition));
+    let answer = http(weir, &request, &[], "");
     assert_eq!(answer.status, 200, "{condition}: {}", answer.body);
     answer.json()
 }
@@ -65,11 +65,11 @@ fn indexes_and_scans_find_the_same_rows() {
 }
 
 #[test]
-fn watches_transactions_and_unique_indexes_see_into_lists() {
+fn list_paths_work_in_watches_transactions_and_unique_indexes() {
     let weir = start(&[]);
     let put = |key: &str, sku: &str| {
         let row = json!({ "items": [{}, { "sku": sku }] }).to_string();
-        ask(&weir, &format!("PUT /kv/t/{key}"), &[], &row).status
+        http(&weir, &format!("PUT /kv/t/{key}"), &[], &row).status
     };
     weir.ok(&["kv", "create", "t", "--index", "items[].sku:unique"], "");
     assert_eq!((put("first", "a1"), put("copy", "a1")), (200, 409));
@@ -77,7 +77,7 @@ fn watches_transactions_and_unique_indexes_see_into_lists() {
     let condition = "items[].sku like 'a_'";
     let mut stream = TcpStream::connect(&weir.kafka).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    let watch = format!("GET /kv/t?watch&current&where={}", encoded(condition));
+    let watch = format!("GET /kv/t?watch&current&where={}", percent_encode(condition));
     write!(stream, "{watch} HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
     let lines = BufReader::new(stream).lines().map(Result::unwrap);
     let mut events = lines.filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
@@ -88,7 +88,7 @@ fn watches_transactions_and_unique_indexes_see_into_lists() {
         "searches": [{ "topic": "t", "where": condition, "seen": seen }],
         "writes": [{ "topic": "t", "key": "summary", "put": {} }],
     });
-    let commit = || ask(&weir, "POST /kv", &[], &transaction.to_string());
+    let commit = || http(&weir, "POST /kv", &[], &transaction.to_string());
     assert_eq!((put("other", "b1"), commit().status), (200, 200));
     assert_eq!(put("phantom", "a2"), 200);
     assert_eq!(commit().json()["key"], "phantom");

@@ -1,21 +1,21 @@
-//! Config changes say what they would delete or hide.
+//! Warnings about the data that a config change would delete or hide.
 
 use std::time::{Duration, Instant};
 
 use client::admin::{ConfigChange, Resource};
 use serde_json::json;
 
-use crate::starter::{Said, Weir};
-use crate::tables::{ask, start};
+use crate::starter::{CliOutput, Weir};
+use crate::tables::{http, start};
 
 /// Runs a command whose arguments have no spaces.
-fn run(weir: &Weir, command: &str) -> Said {
-    weir.say(&command.split(' ').collect::<Vec<_>>())
+fn run(weir: &Weir, command: &str) -> CliOutput {
+    weir.cli(&command.split(' ').collect::<Vec<_>>())
 }
 
 /// Checks a command's exit status and standard error. Without `phrases`, it must not warn.
 #[track_caller]
-fn check(weir: &Weir, command: &str, code: i32, phrases: &[&str]) -> Said {
+fn check(weir: &Weir, command: &str, code: i32, phrases: &[&str]) -> CliOutput {
     let said = run(weir, command);
     assert_eq!(said.code, Some(code), "{command}: {}", said.err);
     assert!(
@@ -32,7 +32,7 @@ fn check(weir: &Weir, command: &str, code: i32, phrases: &[&str]) -> Said {
 }
 
 /// A compacted topic of 6 partitions with 1,000 keys, placed by a partitioner that the topic's config does not name.
-fn written_with(weir: &Weir, topic: &str, partitioner: &str) {
+fn create_partitioned_by(weir: &Weir, topic: &str, partitioner: &str) {
     let create = format!("topic create {topic} -p 6 -c cleanup.policy=compact -c kv.partitioner={partitioner}");
     check(weir, &create, 0, &[]);
     let rows: String = (0..1000).map(|n| format!("k{n}:{{\"n\":{n}}}\n")).collect();
@@ -42,10 +42,10 @@ fn written_with(weir: &Weir, topic: &str, partitioner: &str) {
 }
 
 #[test]
-fn a_new_table_gets_the_partitioner_of_its_keys_or_is_refused() {
+fn enabling_table_detects_partitioner_or_is_rejected() {
     let weir = Weir::start();
     for partitioner in ["crc32", "fnv1a"] {
-        written_with(&weir, partitioner, partitioner);
+        create_partitioned_by(&weir, partitioner, partitioner);
         let (enable, fix) = (
             format!("topic alter {partitioner} --set kv.enable=true"),
             format!("kv.partitioner={partitioner}"),
@@ -63,7 +63,7 @@ fn a_new_table_gets_the_partitioner_of_its_keys_or_is_refused() {
     let change = "topic alter crc32 --set kv.partitioner=fnv1a --set kv.enable=true";
     check(&weir, change, 1, &["set kv.partitioner=crc32"]);
 
-    written_with(&weir, "grown", "crc32");
+    create_partitioned_by(&weir, "grown", "crc32");
     check(&weir, "topic add-partitions grown --add 1", 0, &["records stay behind"]);
     check(
         &weir,
@@ -87,7 +87,7 @@ async fn records_in_and_after_an_open_transaction_are_checked() {
         &["--set", "transaction.state.log.num.partitions=2"],
     );
     check(&weir, "topic create t -p 6 -c kv.partitioner=murmur2", 0, &[]);
-    // Its record has no key.
+    // The open transaction's record has no key.
     crate::transactions::begin(&weir, "open").await;
     // murmur2 puts "abc" in partition 3.
     weir.ok(&["produce", "t", "-K", ":", "-p", "0"], "abc:{}\n");
@@ -110,18 +110,18 @@ async fn records_in_and_after_an_open_transaction_are_checked() {
 fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
     let (folder, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let log = folder.path().join("log");
-    let mut weir = Weir::start_as(data, |command| {
+    let mut weir = Weir::start_with(data, |command| {
         command.stderr(std::fs::File::create(&log).unwrap());
     });
-    written_with(&weir, "t", "crc32");
-    // What Kafka's admin API does without asking.
+    create_partitioned_by(&weir, "t", "crc32");
+    // Force the change without confirmation, as Kafka's admin API would.
     let enable = "topic alter t --set kv.enable=true --set kv.partitioner=murmur2 --yes";
     check(&weir, enable, 0, &["wrong partition"]);
     let stats = weir.json(&["kv", "stats", "t"]);
     let hidden = 1000 - stats["rows"].as_u64().unwrap();
     assert!(hidden > 700, "{stats}");
     assert_eq!(stats["skipped"], json!({"wrong_partition": hidden}));
-    let health = weir.say(&["cluster", "health"]).out;
+    let health = weir.cli(&["cluster", "health"]).out;
     assert!(
         health.contains(&format!(
             "{hidden} keys were written to the wrong partition and are invisible to reads"
@@ -182,7 +182,7 @@ fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_api_makes_a_table_that_deletes_existing_records() {
+async fn enabling_table_is_rejected_if_existing_records_would_expire() {
     let weir = start(&[]);
     let options = client::Options {
         bootstrap: vec![weir.kafka.parse().unwrap()],
@@ -215,7 +215,7 @@ async fn no_api_makes_a_table_that_deletes_existing_records() {
             let error = cluster.alter_configs(&resource, &enable, false).await.unwrap_err();
             assert!(error.to_string().contains("have an `expires` header"), "{error}");
             let body = r#"{"settings":{"kv.enable":"true"}}"#;
-            let refusal = ask(&weir, &format!("POST /kv/{topic}"), &[], body).body;
+            let refusal = http(&weir, &format!("POST /kv/{topic}"), &[], body).body;
             assert!(refusal.contains("have an `expires` header"), "{refusal}");
             weir.ok(&["produce", topic, "-k", "k"], "{}\n");
         }
@@ -227,14 +227,14 @@ async fn no_api_makes_a_table_that_deletes_existing_records() {
 #[test]
 fn a_multi_get_fails_on_a_missing_table_unless_it_declares_the_table() {
     let weir = start(&[]);
-    let get = |body| ask(&weir, "POST /kv/missing", &[], body);
+    let get = |body| http(&weir, "POST /kv/missing", &[], body);
     let missing = get(r#"{"get":["k"]}"#);
     assert_eq!((missing.status, &missing.json()["topic"]), (404, &json!("missing")));
     assert_eq!(get(r#"{"get":["k"],"values":"json"}"#).json()["rows"], json!([null]));
 }
 
 #[test]
-fn an_expires_header_of_the_application_deletes_nothing() {
+fn unrelated_expires_header_does_not_expire_rows() {
     let mut weir = start(&[]);
     check(&weir, "topic create t -c cleanup.policy=compact", 0, &[]);
     let produce = |weir: &Weir, key: &str, expires: &str| {
@@ -252,9 +252,9 @@ fn an_expires_header_of_the_application_deletes_nothing() {
     check(&weir, enable, 1, &["1 of the records", "deletes them at once"]);
     check(&weir, &format!("{enable} --yes"), 0, &["deletes them at once"]);
     produce(&weir, "later", "1900000000");
-    // An expiry that a table's own client asks for counts, however early it is.
+    // An expiry set through the table API applies even if it is far in the past.
     let write = json!({"writes": [{"key": "own", "put": {}, "expires": 1}]});
-    assert_eq!(ask(&weir, "POST /kv/t", &[], &write.to_string()).status, 200);
+    assert_eq!(http(&weir, "POST /kv/t", &[], &write.to_string()).status, 200);
     for _ in 0..2 {
         let rows = run(&weir, "kv scan t").out;
         let keys: Vec<_> = rows.lines().filter_map(|line| line.split('\t').next()).collect();

@@ -1,4 +1,4 @@
-//! Files that are dumped, verified and repaired, and how damage is told.
+//! `weir log dump`, `verify` and `repair`, and how corruption is reported.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::starter::{Weir, log, said};
+use crate::starter::{Weir, captured, log};
 
 #[test]
 fn files_are_dumped_and_verified() {
@@ -36,7 +36,7 @@ fn files_are_dumped_and_verified() {
     );
     assert!(metadata.out.contains("Topic(TopicRecord"), "{}", metadata.out);
 
-    // A segment alone, as any directory of Kafka's would have it.
+    // A lone segment file, as in any Kafka partition directory.
     let copy = tempfile::tempdir().unwrap();
     let partition = copy.path().join("t-0");
     std::fs::create_dir(&partition).unwrap();
@@ -70,9 +70,9 @@ fn files_are_dumped_and_verified() {
     );
 }
 
-/// Damage that the broker does not know of yet is met by who reads: all else is read.
+/// A consumer hits corruption that the broker has not detected yet. Everything else is still read.
 #[test]
-fn what_is_sound_is_consumed_beside_damage() {
+fn consumer_reads_intact_data_and_reports_corruption() {
     let mut weir = Weir::start();
     weir.ok(&["topic", "create", "t", "--partitions", "2"], "");
     for value in ["one", "two", "three"] {
@@ -83,10 +83,10 @@ fn what_is_sound_is_consumed_beside_damage() {
     weir.process.wait().unwrap();
     let data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
     drop(weir);
-    // Only the headers are read at a start.
-    break_batch(&data.path().join("t-0/00000000000000000000.log"), "two", 0);
+    // Startup reads only batch headers, so it misses a corrupt value.
+    corrupt_batch(&data.path().join("t-0/00000000000000000000.log"), "two", 0);
     let weir = Weir::open(data, &[]);
-    let read = said(weir.run(&["consume", "t", "--exit", "-f", "%p %s\\n"], b""));
+    let read = captured(weir.run(&["consume", "t", "--exit", "-f", "%p %s\\n"], b""));
     let mut lines: Vec<&str> = read.out.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, ["0 one", "1 one", "1 three", "1 two"], "{}", read.err);
@@ -98,27 +98,27 @@ fn what_is_sound_is_consumed_beside_damage() {
     assert_eq!(weir.ok(&["consume", "t:0", "--count", "1"], ""), "one\n");
 }
 
-/// A partition that is damaged looks so to every tool, at once, with the step that helps; and that step helps.
+/// Every tool reports a corrupt partition immediately and suggests the next step.
 #[test]
-fn damage_is_told_by_every_tool() {
+fn every_tool_reports_corrupt_partition() {
     let mut weir = Weir::start();
     weir.ok(&["topic", "create", "t", "--partitions", "2"], "");
     for value in ["one", "two", "three"] {
         weir.ok(&["produce", "t", "--partition", "0"], value);
     }
-    // A kill, so that the next start reads what was written last.
+    // Kill the broker, so that the next start recovers the log's tail.
     weir.process.kill().unwrap();
     weir.process.wait().unwrap();
     let data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
     drop(weir);
     let partition = data.path().join("t-0");
     let segment = partition.join("00000000000000000000.log");
-    // The batch's magic byte: of what was synced only the headers are read.
-    break_batch(&segment, "two", -51);
+    // Corrupt the magic byte, because recovery reads only the headers of synced batches.
+    corrupt_batch(&segment, "two", -51);
 
     let weir = Weir::open(data, &[]);
     let begin = Instant::now();
-    let listed = weir.say(&["topic", "list"]);
+    let listed = weir.cli(&["topic", "list"]);
     assert!(listed.out.contains("1 out of service"), "{}{}", listed.out, listed.err);
     assert!(listed.err.contains("weir cluster health"), "{}", listed.err);
     let described = weir.json(&["topic", "describe", "t"]);
@@ -128,13 +128,13 @@ fn damage_is_told_by_every_tool() {
         "{described}"
     );
     assert!(partitions[1].get("trouble").is_none(), "{described}");
-    let cluster = weir.say(&["cluster"]);
+    let cluster = weir.cli(&["cluster"]);
     assert!(
         cluster.out.contains("out of service") && cluster.code == Some(0),
         "{}",
         cluster.out
     );
-    let health = weir.say(&["cluster", "health"]);
+    let health = weir.cli(&["cluster", "health"]);
     assert!(
         health.code == Some(1) && health.out.contains("weir log repair"),
         "{}",
@@ -143,7 +143,7 @@ fn damage_is_told_by_every_tool() {
     let metrics = weir.metrics();
     assert!(metrics.contains("\nweir_partitions_out_of_service 1\n"), "{metrics}");
     for command in [&["produce", "t", "--partition", "0"][..], &["consume", "t", "--exit"]] {
-        let said = said(weir.run(command, b"four"));
+        let said = captured(weir.run(command, b"four"));
         assert!(
             said.err.contains("damaged") && said.err.contains("weir log repair"),
             "{command:?}: {}",
@@ -151,12 +151,12 @@ fn damage_is_told_by_every_tool() {
         );
         assert_eq!(said.code, Some(1), "{command:?}: {}", said.err);
     }
-    // Well below the thirty seconds that anything may take, however busy the machine is.
+    // Well below the 30-second default timeout, even on a busy machine.
     assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
 }
 
-/// A topic `pay` of ten records, all read by the group `billing`; then an orderly stop.
-fn consumed_and_stopped() -> tempfile::TempDir {
+/// Returns a cleanly stopped broker's directory, with ten records in `pay` that the group `billing` has consumed.
+fn dir_with_consumed_topic() -> tempfile::TempDir {
     let mut weir = Weir::start();
     weir.ok(&["topic", "create", "pay"], "");
     for value in 0..10 {
@@ -168,8 +168,8 @@ fn consumed_and_stopped() -> tempfile::TempDir {
     std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap())
 }
 
-/// Changes a byte of the batch that has `value`, `from_value` bytes from there.
-fn break_batch(segment: &Path, value: &str, from_value: isize) {
+/// Flips a bit `from_value` bytes from the start of `value` in a segment.
+fn corrupt_batch(segment: &Path, value: &str, from_value: isize) {
     let mut bytes = std::fs::read(segment).unwrap();
     let place = bytes.windows(value.len()).position(|part| part == value.as_bytes());
     bytes[place.unwrap().checked_add_signed(from_value).unwrap()] ^= 1;
@@ -178,36 +178,36 @@ fn break_batch(segment: &Path, value: &str, from_value: isize) {
 
 const USER: u32 = 12_345;
 
-/// Gives a directory and all in it to a user.
-fn own(path: &Path) {
+/// Recursively changes the owner to `USER`.
+fn chown_recursive(path: &Path) {
     std::os::unix::fs::lchown(path, Some(USER), Some(USER)).unwrap();
     if path.is_dir() {
         std::fs::read_dir(path)
             .unwrap()
-            .for_each(|entry| own(&entry.unwrap().path()));
+            .for_each(|entry| chown_recursive(&entry.unwrap().path()));
     }
 }
 
-/// Whether all is that user's.
+/// Whether `USER` owns `path` and everything below it.
 fn is_owned(path: &Path) -> bool {
     let mut entries = std::fs::read_dir(path).into_iter().flatten();
     path.metadata().unwrap().uid() == USER && entries.all(|entry| is_owned(&entry.unwrap().path()))
 }
 
-/// Groups have committed offsets that a repair gives up: they miss none of the new records.
+/// A group that committed offsets in the range dropped by the repair must not skip new records.
 #[test]
 fn a_group_gets_every_record_after_a_repair() {
     for is_all_lost in [true, false] {
-        let data = consumed_and_stopped();
+        let data = dir_with_consumed_topic();
         let partition = data.path().join("pay-0");
         let segment = partition.join("00000000000000000000.log");
         match is_all_lost {
             true => std::fs::remove_file(&segment).unwrap(),
-            false => break_batch(&segment, "old 4", 0),
+            false => corrupt_batch(&segment, "old 4", 0),
         }
         let is_root = rustix::process::geteuid().is_root();
         if is_root {
-            own(data.path());
+            chown_recursive(data.path());
         }
         let repaired = log(&["repair", "--accept-loss"], &partition);
         assert!(
@@ -249,9 +249,9 @@ fn a_group_gets_every_record_after_a_repair() {
     }
 }
 
-/// An offset lies outside the CRC of its batch: the broker tells that it is wrong, and no reader ends early without a word.
+/// The CRC does not cover the base offset. A wrong one must be reported, or consumers would silently stop early.
 #[test]
-fn a_wrong_offset_in_a_running_log_is_told() {
+fn reports_corrupt_base_offset_in_live_log() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     for value in 0..10 {
@@ -260,16 +260,16 @@ fn a_wrong_offset_in_a_running_log_is_told() {
     let segment = weir.data.path().join("t-0/00000000000000000000.log");
     let mut bytes = std::fs::read(&segment).unwrap();
     let size = bytes.len() / 10;
-    // The fifth batch's base offset is 4: its highest bits but one.
+    // Flip a high bit in the fifth batch's base offset.
     bytes[4 * size + 2] ^= 1;
     std::fs::write(&segment, bytes).unwrap();
     for offset in ["beginning", "4", "5"] {
-        let said = weir.say(&["consume", "t", "--exit", "--offset", offset]);
+        let said = weir.cli(&["consume", "t", "--exit", "--offset", offset]);
         assert_eq!(said.code, Some(1), "from {offset}: {}{}", said.out, said.err);
         let told = ["t-0", "offset", "weir log verify"];
         assert!(told.iter().all(|word| said.err.contains(word)), "{}", said.err);
     }
-    let health = weir.say(&["cluster", "health"]);
+    let health = weir.cli(&["cluster", "health"]);
     assert!(
         health.code == Some(1) && health.out.contains("damaged"),
         "{}",
@@ -277,10 +277,10 @@ fn a_wrong_offset_in_a_running_log_is_told() {
     );
 }
 
-/// The metadata forgets a topic: its records are kept, that is told, and the manual's way brings them back.
+/// If the metadata loses a topic, its records are kept and reported, and the documented procedure restores them.
 #[test]
-fn records_of_a_forgotten_topic_come_back() {
-    let data = consumed_and_stopped();
+fn recovers_records_of_topic_lost_from_metadata() {
+    let data = dir_with_consumed_topic();
     std::fs::remove_file(data.path().join("__cluster_metadata-0/00000000000000000000.log")).unwrap();
     let verified = log(&["verify"], data.path());
     assert!(
@@ -295,7 +295,7 @@ fn records_of_a_forgotten_topic_come_back() {
     let repaired = log(&["repair", "--accept-loss"], &metadata);
     assert_eq!(repaired.code, Some(0), "{}", repaired.err);
     let weir = Weir::open(data, &[]);
-    let health = weir.say(&["cluster", "health"]);
+    let health = weir.cli(&["cluster", "health"]);
     assert!(
         health.code == Some(0) && health.out.contains("-stray"),
         "{}",

@@ -1,4 +1,4 @@
-//! `weir doctor` and `weir debug bundle`, at a broker that runs and at one that does not.
+//! `weir doctor` and `weir debug bundle`, with a running and a stopped broker.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -8,22 +8,22 @@ use flate2::read::GzDecoder;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
 
-use crate::starter::{Said, Weir, said, weir};
+use crate::starter::{CliOutput, Weir, captured, weir};
 
-/// What is printed as JSON, whatever the exit status.
-fn parsed(said: &Said) -> Value {
+/// Parses stdout as JSON, regardless of the exit status.
+fn stdout_json(said: &CliOutput) -> Value {
     serde_json::from_str(&said.out).unwrap_or_else(|problem| panic!("{problem}: {}{}", said.out, said.err))
 }
 
-/// The kinds of the findings of a severity.
-fn kinds<'a>(found: &'a Value, severity: &str) -> Vec<&'a str> {
+/// Returns the `kind` of each finding with this severity.
+fn finding_kinds<'a>(found: &'a Value, severity: &str) -> Vec<&'a str> {
     let findings = found["findings"].as_array().unwrap().iter();
     let of_it = findings.filter(|it| it["severity"] == severity);
     of_it.map(|it| it["kind"].as_str().unwrap()).collect()
 }
 
-/// The files of a bundle, by their names in its folder.
-fn unpacked(bundle: &[u8]) -> BTreeMap<String, String> {
+/// Returns a bundle's file contents by relative path.
+fn unpack(bundle: &[u8]) -> BTreeMap<String, String> {
     let mut archive = tar::Archive::new(GzDecoder::new(bundle));
     let files = archive.entries().unwrap().map(|entry| {
         let entry = entry.unwrap();
@@ -40,14 +40,14 @@ fn unpacked(bundle: &[u8]) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn the_doctor_finds_what_was_planted_in_settings_topics_and_the_process() {
+fn doctor_finds_bad_settings_topics_and_process_limits() {
     let weir = Weir::open(
         tempfile::tempdir().unwrap(),
         &["--set", "weir.scrub.bytes.per.second=0"],
     );
-    let look = || weir.say(&["doctor", "--admin", &weir.admin, "--output", "json"]);
-    let before = parsed(&look());
-    assert!(kinds(&before, "advice").contains(&"scrub_off"), "{before}");
+    let look = || weir.cli(&["doctor", "--admin", &weir.admin, "--output", "json"]);
+    let before = stdout_json(&look());
+    assert!(finding_kinds(&before, "advice").contains(&"scrub_off"), "{before}");
     assert!(
         before["looked_at"][1].as_str().unwrap().contains("fsync takes"),
         "{before}"
@@ -67,20 +67,20 @@ fn the_doctor_finds_what_was_planted_in_settings_topics_and_the_process() {
     };
     prlimit(Some(Pid::from_child(&weir.process)), Resource::Fsize, limit).unwrap();
     let said = look();
-    let after = parsed(&said);
+    let after = stdout_json(&said);
     for planted in ["min_insync_above_replicas", "file_size_limit"] {
-        let is_found = |found| kinds(found, "problem").contains(&planted);
+        let is_found = |found| finding_kinds(found, "problem").contains(&planted);
         assert!(is_found(&after) && !is_found(&before), "{planted}: {after}");
     }
     let mut findings = after["findings"].as_array().unwrap().iter();
     let compressed = findings.find(|it| it["kind"] == "table_compressed");
     assert_eq!(compressed.unwrap()["subject"], "packed");
     assert_eq!((said.code, &after["healthy"]), (Some(1), &Value::Bool(false)));
-    assert!(weir.say(&["doctor"]).out.starts_with("problem  "));
+    assert!(weir.cli(&["doctor"]).out.starts_with("problem  "));
 }
 
 #[test]
-fn a_broker_that_does_not_run_has_a_machine_and_a_bundle() {
+fn host_only_doctor_and_bundle_work_with_stopped_broker() {
     let mut stopped = Weir::start();
     stopped.stop();
     let run = |words: &[&str]| {
@@ -91,7 +91,7 @@ fn a_broker_that_does_not_run_has_a_machine_and_a_bundle() {
             .output()
             .unwrap()
     };
-    let found = parsed(&said(run(&["doctor", "--host-only", "--output", "json"])));
+    let found = stdout_json(&captured(run(&["doctor", "--host-only", "--output", "json"])));
     assert!(
         found["not_looked_at"][0]
             .as_str()
@@ -99,10 +99,10 @@ fn a_broker_that_does_not_run_has_a_machine_and_a_bundle() {
             .contains("no broker process is visible"),
         "{found}"
     );
-    let files = unpacked(&run(&["debug", "bundle", "-", "--host-only"]).stdout);
+    let files = unpack(&run(&["debug", "bundle", "-", "--host-only"]).stdout);
     assert!(files["host/files.txt"].contains(".journal") && files["host/weir.meta"].contains("node.id=1"));
 
-    let missing = said(
+    let missing = captured(
         weir()
             .args(["doctor", "--host-only", "--data-dir", "/no/such"])
             .output()
@@ -116,36 +116,29 @@ fn a_broker_that_does_not_run_has_a_machine_and_a_bundle() {
 }
 
 #[test]
-fn a_bundle_has_no_secret_and_no_record() {
-    const PLANTED: &str = "hunter2";
+fn debug_bundle_contains_no_secrets_or_records() {
+    const SECRET: &str = "hunter2";
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let settings = format!("ssl.keystore.password={PLANTED}\nof.a.plugin={PLANTED}\nnum.partitions=2\n");
+    let settings = format!("ssl.keystore.password={SECRET}\nof.a.plugin={SECRET}\nnum.partitions=2\n");
     std::fs::write(path("server.properties"), settings).unwrap();
-    let weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    let weir = Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.args(["--config", &path("server.properties"), "--log", "debug"]);
-        command.args(["--set", &format!("ssl.truststore.password={PLANTED}")]);
-        // Nothing is sent there, for traces are off.
+        command.args(["--set", &format!("ssl.truststore.password={SECRET}")]);
+        // Traces are disabled, so this endpoint is never contacted.
         command.args([
             "--set",
-            &format!("weir.traces.endpoint=http://collector.invalid/?k={PLANTED}"),
+            &format!("weir.traces.endpoint=http://collector.invalid/?k={SECRET}"),
         ]);
         command.args(["--set", "offsets.topic.num.partitions=1"]);
-        command.env("ANYTHING", PLANTED);
+        command.env("ANYTHING", SECRET);
         command.stderr(Stdio::from(std::fs::File::create(path("log")).unwrap()));
     });
-    std::fs::write(weir.data.path().join("cluster.secret"), PLANTED).unwrap();
-    std::fs::write(
-        path("other"),
-        format!("a script says password={PLANTED}\nand goes on\n"),
-    )
-    .unwrap();
+    std::fs::write(weir.data.path().join("cluster.secret"), SECRET).unwrap();
+    std::fs::write(path("other"), format!("a script says password={SECRET}\nand goes on\n")).unwrap();
     weir.ok(&["topic", "create", "orders", "--config", "retention.ms=12345678"], "");
-    let record = format!("{PLANTED}:{PLANTED}\n");
-    weir.ok(
-        &["produce", "orders", "-K", ":", "-H", &format!("h={PLANTED}")],
-        &record,
-    );
+    let record = format!("{SECRET}:{SECRET}\n");
+    weir.ok(&["produce", "orders", "-K", ":", "-H", &format!("h={SECRET}")], &record);
     weir.ok(
         &[
             "group",
@@ -172,10 +165,10 @@ fn a_bundle_has_no_secret_and_no_record() {
         &other,
     ];
     let made = weir.json(&words);
-    let files = unpacked(&std::fs::read(&file).unwrap());
+    let files = unpack(&std::fs::read(&file).unwrap());
     assert_eq!(made["contents"].as_array().unwrap().len(), files.len());
     for (name, text) in &files {
-        assert!(!text.contains(PLANTED), "{name}: {text}");
+        assert!(!text.contains(SECRET), "{name}: {text}");
         assert!(
             !name.ends_with(".json") || serde_json::from_str::<Value>(text).is_ok(),
             "{name}"
@@ -204,5 +197,5 @@ fn a_bundle_has_no_secret_and_no_record() {
         assert!(text.contains(needed), "{name} lacks {needed}: {text}");
     }
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o077, 0);
-    assert_eq!(weir.say(&words).code, Some(1), "a file that is there stays");
+    assert_eq!(weir.cli(&words).code, Some(1), "a file that is there stays");
 }

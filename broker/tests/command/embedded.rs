@@ -1,11 +1,11 @@
-//! A program's own database and the broker take turns with one data directory: what one wrote, the other reads.
+//! An embedded database and the broker open one data directory in turn, and each reads the other's writes.
 
 use weir::Weir as Database;
 
 use crate::starter::Weir;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_of_a_program_are_topics_of_the_broker_and_the_other_way_round() {
+async fn embedded_database_and_broker_read_each_others_writes() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
     let database = Database::open(&path).unwrap();
@@ -35,7 +35,7 @@ async fn tables_of_a_program_are_topics_of_the_broker_and_the_other_way_round() 
         ("true".into(), "compact".into())
     );
     weir.ok(&["produce", "sessions", "--key-delimiter", ":"], "9:cy\n7:anna\n");
-    let refused = weir.say(&["config", "set", "cleanup.policy=delete", "--topic", "sessions"]);
+    let refused = weir.cli(&["config", "set", "cleanup.policy=delete", "--topic", "sessions"]);
     assert!(
         refused.err.contains("also set cleanup.policy=compact"),
         "{}",

@@ -1,4 +1,4 @@
-//! What the tools print for people and for programs, and what the manual says of it.
+//! The CLI's table, JSON and YAML output, checked against the manual.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::starter::Weir;
 
 #[test]
-fn topics_in_three_formats() {
+fn topic_commands_print_table_json_and_yaml() {
     let weir = Weir::start();
     let table = weir.ok(&["topic", "create", "t", "-p", "2", "-c", "retention.ms=1000"], "");
     assert_eq!(
@@ -24,20 +24,20 @@ fn topics_in_three_formats() {
     let described = &weir.json(&["topic", "describe", "t"])[0];
     assert_eq!(described["configs"]["retention.ms"], "1000");
     assert_eq!(described["partitions"][1]["latest"], 0);
-    let missing = weir.say(&["topic", "describe", "tt"]);
+    let missing = weir.cli(&["topic", "describe", "tt"]);
     assert_eq!((missing.code, missing.out.as_str()), (Some(1), ""));
     assert!(
         missing.err.contains("topic tt does not exist; did you mean t?"),
         "{}",
         missing.err
     );
-    assert_eq!(weir.say(&["topic", "delete", "t"]).code, Some(2));
-    assert_eq!(weir.say(&["topic", "delete", "t", "--yes"]).code, Some(0));
+    assert_eq!(weir.cli(&["topic", "delete", "t"]).code, Some(2));
+    assert_eq!(weir.cli(&["topic", "delete", "t", "--yes"]).code, Some(0));
     assert_eq!(weir.json(&["topic", "list"]), Value::Array(Vec::new()));
 }
 
 #[test]
-fn settings_and_the_cluster() {
+fn config_and_cluster_commands_print_expected_output() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     weir.ok(&["config", "set", "segment.bytes=1048576", "--topic", "t"], "");
@@ -56,7 +56,7 @@ fn settings_and_the_cluster() {
         false,
         "others are told that it is, lest they copy it"
     );
-    let wrong = weir.say(&["topic", "alter", "t", "--set", "segment.byts=1"]);
+    let wrong = weir.cli(&["topic", "alter", "t", "--set", "segment.byts=1"]);
     assert_eq!(wrong.code, Some(1));
     assert!(wrong.err.contains("did you mean segment.bytes?"), "{}", wrong.err);
     let cluster = weir.json(&["cluster"]);
@@ -68,7 +68,7 @@ fn settings_and_the_cluster() {
     let ready = weir.json(&["cluster", "health", "--ready", "--admin", &weir.admin]);
     assert_eq!(ready, serde_json::json!({"ready": true, "reasons": []}));
     assert_eq!(
-        weir.say(&["cluster", "health", "--ready", "--admin", "127.0.0.1:1"])
+        weir.cli(&["cluster", "health", "--ready", "--admin", "127.0.0.1:1"])
             .code,
         Some(1)
     );
@@ -78,22 +78,22 @@ fn settings_and_the_cluster() {
     assert!(weir.ok(&["completions", "bash"], "").contains("_weir"));
 }
 
-/// The names of all fields; what is below `configs` are settings.
-fn fields(value: &Value, into: &mut BTreeSet<String>) {
+/// Collects all field names recursively, except the setting names under `configs`.
+fn collect_fields(value: &Value, into: &mut BTreeSet<String>) {
     match value {
-        Value::Array(values) => values.iter().for_each(|value| fields(value, into)),
+        Value::Array(values) => values.iter().for_each(|value| collect_fields(value, into)),
         Value::Object(entries) => entries.iter().for_each(|(name, value)| {
             into.insert(name.clone());
             if name != "configs" {
-                fields(value, into);
+                collect_fields(value, into);
             }
         }),
         _ => {}
     }
 }
 
-/// What stands in backquotes in the manual's row of a command.
-fn documented(command: &str) -> BTreeSet<String> {
+/// Returns the output fields that the manual lists for `command`.
+fn documented_fields(command: &str) -> BTreeSet<String> {
     let manual = include_str!("../../../docs/reference/cli.md");
     let is_of = |line: &&str| {
         line.split('|')
@@ -108,13 +108,13 @@ fn documented(command: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_manual_has_every_field() {
+fn every_json_output_field_is_documented() {
     let weir = Weir::start();
     let check = |command: &str, value: &Value| {
         let mut found = BTreeSet::new();
-        fields(value, &mut found);
+        collect_fields(value, &mut found);
         assert!(!found.is_empty(), "{command}: {value}");
-        let unknown: Vec<_> = found.difference(&documented(command)).cloned().collect();
+        let unknown: Vec<_> = found.difference(&documented_fields(command)).cloned().collect();
         assert!(unknown.is_empty(), "{command}: docs/reference/cli.md lacks {unknown:?}");
     };
     let said = |command: &str, args: &[&str]| {
@@ -144,16 +144,16 @@ fn the_manual_has_every_field() {
     let copy = tempfile::tempdir().unwrap();
     std::fs::write(copy.path().join("00000000000000000000.log"), [b'x'; 100]).unwrap();
     let path = copy.path().to_str().unwrap();
-    let verified = weir.say(&["log", "verify", path, "--output", "json"]);
+    let verified = weir.cli(&["log", "verify", path, "--output", "json"]);
     assert_eq!(verified.code, Some(1));
     let verified: Value = serde_json::from_str(&verified.out).unwrap();
     check("log verify", &verified);
     assert!(verified["logs"][0]["damage"].is_string(), "{verified}");
 }
 
-/// What alerts are written with.
+/// Users write alerts against these names.
 #[test]
-fn the_manuals_metrics_are_there() {
+fn documented_metrics_are_exported() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     let metrics = weir.metrics();

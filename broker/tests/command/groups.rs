@@ -1,4 +1,4 @@
-//! Groups: their offsets, and consumers that share a topic.
+//! Classic, consumer, share and streams groups through the CLI.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::starter::{Weir, log, weir_with};
 
 #[test]
-fn offsets_of_a_topic_that_is_gone_are_left_out() {
+fn offset_reset_skips_deleted_topic() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "here", "gone"], "");
     for topic in ["here", "gone"] {
@@ -28,7 +28,7 @@ fn offsets_of_a_topic_that_is_gone_are_left_out() {
     weir.ok(&["topic", "delete", "gone", "--yes"], "");
     let plan = weir.json(&["group", "reset", "g", "--all-topics", "--to-earliest", "--execute"]);
     assert_eq!(plan["partitions"].as_array().unwrap().len(), 1, "{plan}");
-    let said = weir.say(&["group", "reset", "g", "--topic", "here", "--to-offset", "-1"]);
+    let said = weir.cli(&["group", "reset", "g", "--topic", "here", "--to-offset", "-1"]);
     assert!(
         said.code == Some(2) && said.err.contains("-1 is not in 0.."),
         "{}",
@@ -37,7 +37,7 @@ fn offsets_of_a_topic_that_is_gone_are_left_out() {
 }
 
 #[test]
-fn a_group_goes_on_where_it_was_and_shares_partitions() {
+fn group_resumes_from_committed_offsets_and_splits_partitions() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t", "-p", "2"], "");
     let lines = |from: i32, to: i32| (from..to).map(|it| format!("{it}\n")).collect::<String>();
@@ -47,14 +47,14 @@ fn a_group_goes_on_where_it_was_and_shares_partitions() {
     assert_eq!(weir.ok(&["consume", "t", "--group", "g", "-e"], ""), "");
     assert_eq!(weir.json(&["group", "describe", "g"])[0]["lag"], 0);
 
-    // Two members: each gets one partition, and what comes is read once.
+    // Each of two members gets one partition, and each new record is read once.
     let follow = || {
         let mut command = weir_with(&weir, &["consume", "t", "--group", "g", "-f", "%p %s\\n"]);
         command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
     };
     let mut members = [follow(), follow()];
     let share = || {
-        let group = weir.say(&["group", "describe", "g", "--output", "json"]);
+        let group = weir.cli(&["group", "describe", "g", "--output", "json"]);
         let group: Value = serde_json::from_str(&group.out).unwrap_or_default();
         let members = group[0]["members"].as_array().cloned().unwrap_or_default();
         members
@@ -79,14 +79,14 @@ fn a_group_goes_on_where_it_was_and_shares_partitions() {
     found.sort_unstable();
     assert_eq!(found, ["0 a\n", "1 b\n"]);
     for member in &mut members {
-        // Its output is closed: it commits, leaves and ends.
+        // With stdout closed, the consumer commits, leaves the group and exits.
         member.wait().unwrap();
     }
     assert_eq!(
         weir.json(&["group", "describe", "g"])[0]["members"],
         Value::Array(Vec::new())
     );
-    let partitions = weir.say(&["consume", "t:0", "--group", "g"]);
+    let partitions = weir.cli(&["consume", "t:0", "--group", "g"]);
     assert_eq!(partitions.code, Some(2), "{}", partitions.err);
 }
 
@@ -106,7 +106,7 @@ fn call<R: Request>(weir: &Weir, request: &R) -> R::Response {
     })
 }
 
-/// A heartbeat that says everything, of a member that subscribes to `t.*`.
+/// Sends a full heartbeat for a member that subscribes to `t.*`.
 fn heartbeat(weir: &Weir, epoch: i32) -> ConsumerGroupHeartbeatResponse {
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(StrBytes::from_static_str("g")))
@@ -119,7 +119,7 @@ fn heartbeat(weir: &Weir, epoch: i32) -> ConsumerGroupHeartbeatResponse {
 }
 
 #[test]
-fn a_group_of_the_consumer_protocol_outlives_a_restart_and_is_managed_as_any() {
+fn consumer_group_survives_restart_and_supports_admin_commands() {
     let mut weir = Weir::start();
     weir.ok(&["topic", "create", "t", "-p", "2"], "");
     weir.ok(&["produce", "t", "-p", "0"], "a\nb\nc\n");
@@ -147,7 +147,7 @@ fn a_group_of_the_consumer_protocol_outlives_a_restart_and_is_managed_as_any() {
     assert_eq!(told, json!(["Stable", "uniform", 3, 2]));
     let delete = ["group", "delete", "g", "--yes"];
     assert_eq!(
-        [weir.say(&reset).code, weir.say(&delete).code].map(|code| code == Some(0)),
+        [weir.cli(&reset).code, weir.cli(&delete).code].map(|code| code == Some(0)),
         [false; 2]
     );
     let dump = log(&["dump", "--decode"], &weir.data.path().join("__consumer_offsets-1")).out;
@@ -163,7 +163,7 @@ fn a_group_of_the_consumer_protocol_outlives_a_restart_and_is_managed_as_any() {
 }
 
 #[test]
-fn at_group_version_0_there_are_classic_groups_only() {
+fn group_version_0_allows_only_classic_groups() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     weir.ok(&["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"], "");
@@ -187,7 +187,7 @@ fn share_heartbeat(weir: &Weir, member: &'static str, epoch: i32) -> ShareGroupH
 }
 
 #[test]
-fn a_share_group_outlives_a_restart_and_is_managed_as_any() {
+fn share_group_survives_restart_and_supports_admin_commands() {
     let mut weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     weir.ok(&["produce", "t"], "a\nb\nc\n");
@@ -217,7 +217,7 @@ fn a_share_group_outlives_a_restart_and_is_managed_as_any() {
         json!([group["state"], group["lag"], offset["committed"], offset["members"]])
     };
     assert_eq!(described(), json!(["Stable", 2, 1, ["m", "n"]]));
-    // The figures are taken every few seconds.
+    // Group metrics are refreshed only every few seconds.
     let (begin, lag) = (
         Instant::now(),
         r#"weir_share_group_lag{group="g",topic="t",partition="0"} 2"#,
@@ -227,7 +227,7 @@ fn a_share_group_outlives_a_restart_and_is_managed_as_any() {
         std::thread::sleep(Duration::from_millis(100));
     }
     let delete = ["group", "delete", "g", "--yes"];
-    assert!(weir.say(&reset).code != Some(0) && weir.say(&delete).code != Some(0));
+    assert!(weir.cli(&reset).code != Some(0) && weir.cli(&delete).code != Some(0));
     let dump = log(&["dump", "--decode"], &weir.data.path().join("__consumer_offsets-1")).out;
     let states = r#"share group "g", states: initializing {}, initialized {"t": {0}}"#;
     assert!(dump.contains(states), "{dump}");
@@ -242,12 +242,12 @@ fn a_share_group_outlives_a_restart_and_is_managed_as_any() {
     assert_eq!(described(), json!(["Empty", 1, 2, []]));
     weir.ok(&delete, "");
     assert_eq!(weir.json(&["group", "list"]), json!([]));
-    // Its states have gone with it: they would fence the first epoch of the next group.
+    // Deleting the group also deleted its share state, which would otherwise fence the new group's first epoch.
     weir.ok(&reset, "");
 }
 
 #[test]
-fn at_share_version_0_there_are_no_share_groups() {
+fn share_version_0_disables_share_groups() {
     let weir = Weir::start();
     let downgrade = FeatureUpdateKey::default()
         .with_feature(StrBytes::from_static_str("share.version"))
@@ -259,7 +259,7 @@ fn at_share_version_0_there_are_no_share_groups() {
     assert_ne!(share_heartbeat(&weir, "m", 0).error_code, 35);
 }
 
-/// A member of an application that counts what is in `t`.
+/// Sends a heartbeat for a Streams application that counts the records of `t`.
 fn streams_heartbeat(weir: &Weir, member_epoch: i32) -> streams::StreamsGroupHeartbeatResponse {
     let subtopologies = vec![streams::Subtopology {
         source_topics: vec!["t".into()],
@@ -287,7 +287,7 @@ fn streams_heartbeat(weir: &Weir, member_epoch: i32) -> streams::StreamsGroupHea
 }
 
 #[test]
-fn a_streams_group_gets_its_topics_outlives_a_restart_and_is_managed_as_any() {
+fn streams_group_survives_restart_and_supports_admin_commands() {
     let mut weir = Weir::start();
     weir.ok(&["topic", "create", "t", "-p", "2"], "");
     weir.ok(&["produce", "t", "-p", "0"], "a\nb\nc\n");
@@ -315,7 +315,7 @@ fn a_streams_group_gets_its_topics_outlives_a_restart_and_is_managed_as_any() {
     ]);
     assert_eq!(told, json!(["Stable", "streams", 3, 2]));
     let delete = ["group", "delete", "g", "--yes"];
-    assert!(weir.say(&reset).code != Some(0) && weir.say(&delete).code != Some(0));
+    assert!(weir.cli(&reset).code != Some(0) && weir.cli(&delete).code != Some(0));
     let dump = log(&["dump", "--decode"], &weir.data.path().join("__consumer_offsets-1")).out;
     assert!(
         dump.contains(r#"streams group "g", target of "m": {Active "" [0, 1]}"#),

@@ -1,50 +1,50 @@
-//! Topics that change while they are read.
+//! Topics that gain partitions or are deleted while being consumed.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Stdio};
 
 use crate::starter::{Weir, weir_with};
 
-/// A consumer that has written its first line, and its output.
-fn following(weir: &Weir, more: &[&str]) -> (Child, BufReader<ChildStdout>) {
+/// Starts a consumer and waits for its first line of output.
+fn start_consumer(weir: &Weir, more: &[&str]) -> (Child, BufReader<ChildStdout>) {
     let mut command = weir_with(weir, &[&["consume", "t"], more].concat());
     let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut output = BufReader::new(process.stdout.take().unwrap());
-    assert_eq!(next(&mut output), "first\n");
+    assert_eq!(next_line(&mut output), "first\n");
     (process, output)
 }
 
-fn next(output: &mut impl BufRead) -> String {
+fn next_line(output: &mut impl BufRead) -> String {
     let mut line = String::new();
     output.read_line(&mut line).unwrap();
     line
 }
 
 #[test]
-fn partitions_that_are_added_are_read_from_their_beginning() {
+fn added_partitions_are_consumed_from_the_beginning() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     weir.ok(&["produce", "t"], "first\n");
-    let mut readers = [&[][..], &["--group", "g"]].map(|more| following(&weir, more));
+    let mut readers = [&[][..], &["--group", "g"]].map(|more| start_consumer(&weir, more));
     weir.ok(&["topic", "add-partitions", "t", "--add", "1"], "");
-    // Before anybody has seen the new one.
+    // Produce before the consumers discover the new partition.
     weir.ok(&["produce", "t", "-p", "1"], "second\n");
     for (_, output) in &mut readers {
-        assert_eq!(next(output), "second\n");
+        assert_eq!(next_line(output), "second\n");
     }
     for (mut process, output) in readers {
         drop(output);
-        // Its output is closed: it ends by itself.
+        // The consumer exits because its stdout is closed.
         process.wait().unwrap();
     }
 }
 
 #[test]
-fn who_reads_a_topic_that_is_deleted_is_told() {
+fn consumer_reports_deleted_topic() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     weir.ok(&["produce", "t"], "first\n");
-    let (process, _output) = following(&weir, &[]);
+    let (process, _output) = start_consumer(&weir, &[]);
     weir.ok(&["topic", "delete", "t", "--yes"], "");
     let ended = process.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr).into_owned();
@@ -52,7 +52,7 @@ fn who_reads_a_topic_that_is_deleted_is_told() {
 }
 
 #[test]
-fn where_a_group_has_committed_nobody_asks_for_the_offset_to_begin_at() {
+fn committed_offsets_override_offset_flag() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t", "-p", "2"], "");
     weir.ok(&["produce", "t", "-p", "0"], "a\nb\n");

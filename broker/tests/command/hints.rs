@@ -1,13 +1,13 @@
-//! What a tool answers to what cannot be meant so.
+//! Hints that the CLI gives for common mistakes.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use crate::starter::{Weir, said, weir, weir_with};
+use crate::starter::{Weir, captured, weir, weir_with};
 
 #[test]
-fn a_refusal_says_what_to_write() {
+fn errors_suggest_the_correct_usage() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t.a"], "");
     for (command, advice) in [
@@ -49,7 +49,7 @@ fn a_refusal_says_what_to_write() {
             "gzip supports levels 1 to 9",
         ),
     ] {
-        let said = weir.say(command);
+        let said = weir.cli(command);
         assert!(
             said.code != Some(0) && said.err.contains(advice),
             "{command:?}: {}",
@@ -61,10 +61,10 @@ fn a_refusal_says_what_to_write() {
 }
 
 #[test]
-fn a_topic_that_cannot_be_made_keeps_no_other_from_being_made() {
+fn topic_create_continues_after_a_failed_topic() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "b"], "");
-    let said = weir.say(&["topic", "create", "a", "b", "c", "d/"]);
+    let said = weir.cli(&["topic", "create", "a", "b", "c", "d/"]);
     assert_eq!(said.code, Some(1));
     assert!(said.out.contains("a ") && said.out.contains("c "), "{}", said.out);
     assert!(
@@ -75,20 +75,20 @@ fn a_topic_that_cannot_be_made_keeps_no_other_from_being_made() {
     assert_eq!(weir.json(&["topic", "list"]).as_array().unwrap().len(), 3);
 }
 
-/// The environment of a broker's container, in which a tool is its health check.
+/// A container's health check runs the CLI with the broker's environment.
 #[test]
-fn the_brokers_variables_are_not_for_tools_and_an_empty_one_says_nothing() {
-    let broker = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+fn cli_ignores_broker_env_vars_and_broker_ignores_empty_ones() {
+    let broker = Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.env("WEIR_CONFIG", "").env("WEIR_DEFAULTS", "");
     });
     let mut command = weir_with(&broker, &["topic", "list"]);
     command.env("WEIR_CONFIG", "/none").env("WEIR_LOG_FORMAT", "text");
-    let said = said(command.output().unwrap());
+    let said = captured(command.output().unwrap());
     assert_eq!(said.code, Some(0), "{}", said.err);
 }
 
 #[test]
-fn an_empty_list_says_why() {
+fn empty_listing_prints_a_hint() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     for (command, reason) in [
@@ -99,7 +99,7 @@ fn an_empty_list_says_why() {
         ),
         (&["config", "list", "--topic", "t"], "--all includes the defaults"),
     ] {
-        let said = weir.say(command);
+        let said = weir.cli(command);
         assert!(
             said.code == Some(0) && said.err.contains(reason),
             "{command:?}: {}",
@@ -108,9 +108,9 @@ fn an_empty_list_says_why() {
     }
 }
 
-/// A listener of SASL answers ApiVersions, and ends the connection at anything else.
+/// A SASL listener responds to ApiVersions and closes the connection on other requests.
 #[test]
-fn a_listener_that_wants_a_login_is_told_at_once() {
+fn cli_fails_fast_if_listener_requires_sasl() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
@@ -121,7 +121,7 @@ fn a_listener_that_wants_a_login_is_told_at_once() {
                 stream.read_exact(&mut length).ok()?;
                 let mut frame = vec![0; u32::from_be_bytes(length) as usize];
                 stream.read_exact(&mut frame).ok()?;
-                // ApiVersions 0 names each API once, in version 0 to 9.
+                // An ApiVersions v0 response that lists versions 0 to 9 for every API.
                 let apis = (0..60_i16).flat_map(|key| [key, 0, 9]).flat_map(i16::to_be_bytes);
                 let is_old = frame[2..4] == [0, 0];
                 let code: i16 = if is_old { 0 } else { 35 };
@@ -140,7 +140,7 @@ fn a_listener_that_wants_a_login_is_told_at_once() {
         &["group", "delete", "g", "--yes"],
     ] {
         let begin = Instant::now();
-        let said = said(weir().args(command).args(["-b", &address]).output().unwrap());
+        let said = captured(weir().args(command).args(["-b", &address]).output().unwrap());
         assert!(
             said.code == Some(1) && said.err.contains("requires SASL authentication"),
             "{command:?}: {}",
@@ -151,7 +151,7 @@ fn a_listener_that_wants_a_login_is_told_at_once() {
             "{}",
             said.err
         );
-        // Half of the time that anything may take.
+        // Half of the default timeout.
         assert!(begin.elapsed() < Duration::from_secs(15), "{:?}", begin.elapsed());
     }
 }

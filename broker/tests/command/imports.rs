@@ -5,7 +5,7 @@ mod folders;
 mod keys;
 mod topics;
 
-use crate::starter::{Weir, said};
+use crate::starter::{Weir, captured};
 
 /// The rows of a table as JSON Lines with `_key` first, sorted.
 fn rows(weir: &Weir, table: &str) -> Vec<String> {
@@ -15,15 +15,15 @@ fn rows(weir: &Weir, table: &str) -> Vec<String> {
     rows
 }
 
-/// The messages of `weir kv import TABLE SOURCE …`, which has to end with this status.
+/// Runs `weir kv import`, asserts its exit status and returns its stderr.
 fn import(weir: &Weir, args: &[&str], input: impl AsRef<[u8]>, status: i32) -> String {
-    let said = said(weir.run(&[&["kv", "import"], args].concat(), input.as_ref()));
+    let said = captured(weir.run(&[&["kv", "import"], args].concat(), input.as_ref()));
     assert_eq!(said.code, Some(status), "{args:?}: {}", said.err);
     said.err
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "no {part:?} in {text}");
 }
 
@@ -31,10 +31,10 @@ fn csv(keys: std::ops::Range<u32>) -> String {
     keys.fold("id,n\n".to_owned(), |text, key| text + &key.to_string() + ",1\n")
 }
 
-/// The error of an import that has to fail.
-fn refused(weir: &Weir, table: &str, text: &str) -> String {
+/// Asserts that an import fails, and returns its stderr.
+fn import_error(weir: &Weir, table: &str, text: &str) -> String {
     let import = ["kv", "import", table, "-", "--key", "id", "--timeout", "5"];
-    let said = said(weir.run(&import, text.as_bytes()));
+    let said = captured(weir.run(&import, text.as_bytes()));
     assert_eq!(said.code, Some(1), "{}", said.err);
     said.err
 }
@@ -51,23 +51,23 @@ fn a_second_file_keeps_the_types_of_the_first() {
         weir.ok(&["kv", "get", "t", "7"], ""),
         "{\"id\":7,\"zip\":\"5003\",\"n\":2,\"new\":3}\n"
     );
-    let problem = refused(&weir, "t", "id,n\n8,1\n9,n/a\n");
+    let problem = import_error(&weir, "t", "id,n\n8,1\n9,n/a\n");
     assert!(problem.contains("line 3: column \"n\" contains \"n/a\""), "{problem}");
 }
 
 #[test]
-fn the_user_says_whether_a_point_separates_thousands() {
+fn decimal_flag_selects_the_thousands_separator() {
     let weir = Weir::start();
     let import = |text: &str, more: &[&str]| {
         weir.ok(&[&["kv", "import", "t", "-", "--key", "id"][..], more].concat(), text);
         weir.ok(&["kv", "get", "t", "a"], "")
     };
-    // Into a new table, then into its numeric field.
+    // Import first into a new table, then into one whose field is already numeric.
     for _ in 0..2 {
         assert_eq!(import("id;n\na;59.913\n", &[]), "{\"id\":\"a\",\"n\":59.913}\n");
     }
     let sheet = "id;n;price\na;1.200;2,75\n";
-    assert!(refused(&weir, "t", sheet).contains("--decimal comma"));
+    assert!(import_error(&weir, "t", sheet).contains("--decimal comma"));
     assert_eq!(
         import(sheet, &["--decimal", "comma"]),
         "{\"id\":\"a\",\"n\":1200,\"price\":2.75}\n"
@@ -76,11 +76,11 @@ fn the_user_says_whether_a_point_separates_thousands() {
 
 #[test]
 fn an_import_that_does_not_fit_in_memory_fails() {
-    let weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    let weir = Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.args(["--set", "weir.tables.memory.bytes=40000"]);
     });
     let advice = "raise weir.tables.memory.bytes";
-    let problem = refused(&weir, "t", &csv(0..6000));
+    let problem = import_error(&weir, "t", &csv(0..6000));
     assert!(
         problem.contains(advice) && problem.contains("no row was written"),
         "{problem}"
@@ -88,7 +88,7 @@ fn an_import_that_does_not_fit_in_memory_fails() {
     assert_eq!(weir.json(&["topic", "list"]), serde_json::json!([]));
     // Each file fits, but not both.
     weir.ok(&["kv", "import", "t", "-", "--key", "id"], &csv(0..600));
-    let problem = refused(&weir, "u", &csv(0..600));
+    let problem = import_error(&weir, "u", &csv(0..600));
     assert!(problem.contains(advice), "{problem}");
     assert_eq!(weir.ok(&["kv", "get", "t", "7"], ""), "{\"id\":7,\"n\":1}\n");
 }

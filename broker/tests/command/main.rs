@@ -1,5 +1,4 @@
-//! The `weir` command as users start it: the broker, and the tools against it: what they print, in every format, and how
-//! they end.
+//! End-to-end tests of the `weir` binary: the broker, and the CLI tools' output and exit status.
 
 mod access;
 mod adopted;

@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use crate::starter::{Weir, log};
 
-/// A snapshot after every change, and no log before it.
-const EAGER: [&str; 4] = [
+/// Settings that snapshot after every change and trim the log up to the snapshot.
+const EAGER_SNAPSHOTS: [&str; 4] = [
     "--set",
     "metadata.log.max.record.bytes.between.snapshots=1",
     "--set",
     "metadata.max.retention.bytes=0",
 ];
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(begun.elapsed() < Duration::from_secs(120), "timed out: {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -67,17 +67,17 @@ fn start_node(node: i32, data: tempfile::TempDir, secret: &Path) -> std::thread:
     let nodes = [1, 2, 3].map(|node| format!("{node}@127.{process}.217.{node}:9391"));
     let secret = secret.to_owned();
     std::thread::spawn(move || {
-        Weir::start_as(data, |command| {
+        Weir::start_with(data, |command| {
             command.args(["--node-id", &node.to_string(), "--cluster", &nodes.join(",")]);
             command.arg("--cluster-secret-file").arg(secret);
-            command.args(EAGER).stderr(Stdio::null());
+            command.args(EAGER_SNAPSHOTS).stderr(Stdio::null());
         })
     })
 }
 
 #[test]
 fn nodes_join_and_catch_up_after_the_log_is_trimmed() {
-    let mut alone = Weir::open(tempfile::tempdir().unwrap(), &EAGER);
+    let mut alone = Weir::open(tempfile::tempdir().unwrap(), &EAGER_SNAPSHOTS);
     alone.ok(&["topic", "create", "kept"], "");
     alone.ok(&["produce", "kept"], "first\n");
     wait_until("a trim", || starts_after(alone.data.path(), 0));
@@ -94,7 +94,7 @@ fn nodes_join_and_catch_up_after_the_log_is_trimmed() {
     assert_eq!(third.ok(&["consume", "kept", "--exit"], ""), "first\n");
     // Nodes that join a broker with data serve clients before they vote.
     wait_until("three voters", || {
-        let status = first.say(&["cluster", "status", "--output", "json"]).out;
+        let status = first.cli(&["cluster", "status", "--output", "json"]).out;
         serde_json::from_str::<serde_json::Value>(&status).is_ok_and(|it| it["voters"] == serde_json::json!([1, 2, 3]))
     });
     first.ok(&["topic", "create", "gone", "--replication-factor", "3"], "");
@@ -115,17 +115,17 @@ fn nodes_join_and_catch_up_after_the_log_is_trimmed() {
     left.retain(|name| name.starts_with("gone-0") && !name.ends_with("-delete"));
     assert!(left.is_empty(), "{left:?}");
 
-    // The installed logs elect a controller and take changes.
+    // Nodes that installed a snapshot can elect a controller and commit changes.
     drop(first);
     wait_until("a new controller", || {
-        third.say(&["topic", "create", "last", "--replication-factor", "1"]);
-        third.say(&["topic", "list"]).out.contains("last")
+        third.cli(&["topic", "create", "last", "--replication-factor", "1"]);
+        third.cli(&["topic", "list"]).out.contains("last")
     });
 }
 
 #[test]
 fn corruption_before_a_snapshot_is_repaired_without_loss() {
-    let mut weir = Weir::open(tempfile::tempdir().unwrap(), &EAGER[..2]);
+    let mut weir = Weir::open(tempfile::tempdir().unwrap(), &EAGER_SNAPSHOTS[..2]);
     weir.ok(&["topic", "create", "t"], "");
     weir.ok(&["produce", "t"], "first\n");
     let is_snapshotted = || {
@@ -137,7 +137,7 @@ fn corruption_before_a_snapshot_is_repaired_without_loss() {
     let data = take_data(weir);
     let dumped = log(&["dump", "--decode"], &metadata_dir(data.path())).out;
     assert!(dumped.contains("SnapshotData { bytes: "), "{dumped}");
-    // A snapshot has all credentials.
+    // A snapshot contains all credentials, so the dump hides it by default.
     let plain = log(&["dump", "--records"], &metadata_dir(data.path())).out;
     assert!(plain.contains("--show-secrets"), "{plain}");
 

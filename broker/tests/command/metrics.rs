@@ -1,16 +1,16 @@
-//! `/metrics`, which dashboards, alerts and scripts look into by name.
+//! Keeps the names in `/metrics` stable, because dashboards, alerts and scripts depend on them.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::starter::Weir;
 
-/// What a scrape has but for its values, in any order: families with their help and type, and each series with its labels.
+/// The expected scrape without values, in any order: each family's help and type, and each series with its labels.
 const SERIES: &str = include_str!("metrics.txt");
 
-/// A line of a scrape without what differs between scrapes; `None` for the durations of APIs, which are there once somebody has
-/// called them, but for Produce.
-fn constant_part(line: &str) -> Option<String> {
+/// Strips the value from a scraped line. Returns `None` for request durations other than Produce, which appear only
+/// after their API is called.
+fn strip_value(line: &str) -> Option<String> {
     if line.starts_with('#') {
         return Some(line.to_owned());
     }
@@ -21,12 +21,12 @@ fn constant_part(line: &str) -> Option<String> {
 }
 
 #[test]
-fn a_scrape_has_the_series_of_the_list() {
+fn scrape_matches_expected_series() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     weir.ok(&["produce", "t"], "a record\n");
     weir.ok(&["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"], "");
-    // The figures of groups are taken every few seconds.
+    // Group metrics are refreshed only every few seconds.
     let begin = Instant::now();
     let scrape = loop {
         let scrape = weir.metrics();
@@ -37,7 +37,7 @@ fn a_scrape_has_the_series_of_the_list() {
         std::thread::sleep(Duration::from_millis(100));
     };
     let (_, text) = scrape.split_once("\r\n\r\n").unwrap();
-    let lines: Vec<String> = text.lines().filter_map(constant_part).collect();
+    let lines: Vec<String> = text.lines().filter_map(strip_value).collect();
     let now: BTreeSet<&str> = lines.iter().map(String::as_str).collect();
     assert_eq!(now.len(), lines.len(), "a series is there twice:\n{text}");
     let listed: BTreeSet<&str> = SERIES.lines().collect();

@@ -1,13 +1,13 @@
-//! Records of a table's topic that are no rows: nobody sees one, and its key is free.
+//! Records in a table's topic that are not valid rows: reads skip them, and their keys count as absent.
 
 use serde_json::{Value, json};
 
 use crate::redis::Client;
 use crate::starter::Weir;
-use crate::tables::{ask, start};
+use crate::tables::{http, start};
 
 fn get(weir: &Weir, path: &str) -> Value {
-    ask(weir, &format!("GET /kv/{path}"), &[], "").json()
+    http(weir, &format!("GET /kv/{path}"), &[], "").json()
 }
 
 fn create(weir: &Weir, partitions: &str) {
@@ -22,7 +22,7 @@ fn create(weir: &Weir, partitions: &str) {
     weir.ok(&command, "");
 }
 
-/// What everybody says of a table that has one row, `a`.
+/// Asserts that HTTP, the CLI and Redis all see only the row `a`.
 fn check_one_row(weir: &Weir, invalid: u64) {
     let keys = |found: &Value| {
         let rows = found["rows"].as_array().unwrap_or_else(|| panic!("{found}")).iter();
@@ -53,18 +53,18 @@ fn check_one_row(weir: &Weir, invalid: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_key_of_a_record_that_is_no_row_is_free() {
+async fn key_of_invalid_record_counts_as_absent() {
     let mut weir = start(&[]);
     create(&weir, "1");
     let rows = "a:{\"n\":1}\nb:{\"n\":2}\nb:[1]\nc:raw\nd:raw\ne:raw\nf:raw\ng:raw\nh:raw\n";
     weir.ok(&["produce", "t", "-K", ":"], rows);
     check_one_row(&weir, 7);
-    // Nor is it one after a start, which reads it from the log.
+    // The records are also skipped when the table is reloaded from the log.
     weir.stop();
     weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);
     check_one_row(&weir, 7);
 
-    let status = |request: &str, headers: &[&str], body: &str| ask(&weir, request, headers, body).status;
+    let status = |request: &str, headers: &[&str], body: &str| http(&weir, request, headers, body).status;
     assert_eq!(status("GET /kv/t/b", &[], ""), 404);
     assert_eq!(status("PATCH /kv/t/b", &[], "{}"), 404);
     assert_eq!(status("DELETE /kv/t/b", &[], ""), 404);
@@ -76,7 +76,7 @@ async fn the_key_of_a_record_that_is_no_row_is_free() {
     });
     assert_eq!(status("POST /kv", &[], &together.to_string()), 200);
     let asked = json!({"get": ["c", "d"], "written": true});
-    let got = ask(&weir, "POST /kv/t", &[], &asked.to_string()).json();
+    let got = http(&weir, "POST /kv/t", &[], &asked.to_string()).json();
     assert!(got["rows"][0].is_null() && got["rows"][1].is_object(), "{got}");
     let mut redis = Client::connect(&weir);
     redis.check(&[
@@ -88,7 +88,7 @@ async fn the_key_of_a_record_that_is_no_row_is_free() {
         ("SET f {} NX", "+OK"),
         ("SET g {} XX", "$-1"),
     ]);
-    // Whoever watches hears that a key has no row any more.
+    // Watchers see an invalid record as a deletion of the key's row.
     weir.ok(&["produce", "t", "-K", ":"], "a:raw\n");
     let heard = weir.ok(&["kv", "watch", "t", "--from", "0:8", "-n", "5"], "");
     assert!(heard.ends_with("\"key\":\"a\",\"revision\":\"0:13\"}\n"), "{heard}");
@@ -96,7 +96,7 @@ async fn the_key_of_a_record_that_is_no_row_is_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_lies_in_another_partition_is_no_row() {
+async fn record_in_wrong_partition_is_skipped() {
     let mut weir = start(&[]);
     create(&weir, "3");
     for partition in ["0", "1", "2"] {
@@ -107,7 +107,7 @@ async fn what_lies_in_another_partition_is_no_row() {
     let own = get(&weir, "t/a")["n"].to_string();
     let heard = weir.ok(&["kv", "watch", "t", "--current", "-n", "1"], "");
     assert!(heard.contains(&format!("\"value\":{{\"n\":{own}}}")), "{heard}");
-    // Nor is it deleted there.
+    // A tombstone in the wrong partition does not delete the row.
     let elsewhere = if own == "0" { "1" } else { "0" };
     weir.ok(&["produce", "t", "-K", ":", "--null", "-p", elsewhere], "a:\n");
     check_one_row(&weir, 1);

@@ -1,4 +1,4 @@
-//! Three nodes of `weir demo`: one is drained, the disk of another is lost, and a new one takes its place.
+//! Drains one node of a `weir demo` cluster, and replaces another after it loses its disk.
 
 pub(crate) mod quorum;
 
@@ -10,24 +10,23 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::starter::{Said, said, weir};
+use crate::starter::{CliOutput, captured, weir};
 
-/// Without what is waited for after so long it will not come.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const RECORDS: usize = 100;
 
 struct Demo {
     process: Child,
     data: tempfile::TempDir,
     bootstrap: String,
-    /// What it has said last.
+    /// The demo's latest line on stderr.
     line: Arc<Mutex<String>>,
 }
 
 impl Demo {
     fn start() -> Self {
         let data = tempfile::tempdir().unwrap();
-        // Below the ports that the system gives out.
+        // Stay below the ephemeral port range.
         let port = 12_000 + 400 * (std::process::id() % 40) as u16;
         let mut process = weir()
             .args(["demo", "--port", &port.to_string(), "--data-dir"])
@@ -53,8 +52,8 @@ impl Demo {
         }
     }
 
-    fn say(&self, args: &[&str]) -> Said {
-        said(
+    fn cli(&self, args: &[&str]) -> CliOutput {
+        captured(
             weir()
                 .env("WEIR_BOOTSTRAP", &self.bootstrap)
                 .args(args)
@@ -64,26 +63,26 @@ impl Demo {
     }
 
     fn ok(&self, args: &[&str]) -> String {
-        let said = self.say(args);
+        let said = self.cli(args);
         assert_eq!(said.code, Some(0), "{args:?}: {}", said.err);
         said.out
     }
 
     fn status(&self) -> Option<Value> {
-        let said = self.say(&["cluster", "status", "--output", "json"]);
+        let said = self.cli(&["cluster", "status", "--output", "json"]);
         serde_json::from_str(&said.out).ok()
     }
 
-    /// Waits until the cluster stands so.
-    fn await_status(&self, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+    /// Polls `cluster status` until `condition` holds.
+    fn await_status(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
         let begun = Instant::now();
         loop {
             let status = self.status();
-            if let Some(status) = status.clone().filter(|status| is_so(status)) {
+            if let Some(status) = status.clone().filter(|status| condition(status)) {
                 return status;
             }
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < TIMEOUT,
                 "{what}: {status:?}; {}",
                 self.line.lock().unwrap()
             );
@@ -91,8 +90,8 @@ impl Demo {
         }
     }
 
-    /// The process of a node, as the demo's line says.
-    fn process_of(&self, node: i32) -> Pid {
+    /// Returns a node's pid from the demo's status line.
+    fn pid_of(&self, node: i32) -> Pid {
         let begun = Instant::now();
         loop {
             let line = self.line.lock().unwrap().clone();
@@ -103,7 +102,7 @@ impl Demo {
             if let Some(id) = id.and_then(Pid::from_raw) {
                 return id;
             }
-            assert!(begun.elapsed() < PATIENCE, "node {node} does not run: {line}");
+            assert!(begun.elapsed() < TIMEOUT, "node {node} does not run: {line}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
@@ -111,13 +110,13 @@ impl Demo {
 
 impl Drop for Demo {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
         let _ = self.process.wait();
     }
 }
 
-fn all_well(status: &Value) -> bool {
+fn is_healthy(status: &Value) -> bool {
     let nodes = status["nodes"].as_array().unwrap();
     let all_live = nodes.iter().all(|node| node["lives"] == true);
     nodes.len() == 3 && all_live && status["lacking"].as_array().unwrap().is_empty()
@@ -126,7 +125,7 @@ fn all_well(status: &Value) -> bool {
 #[test]
 fn a_node_is_drained_and_another_one_replaced() {
     let mut demo = Demo::start();
-    demo.await_status("three nodes", all_well);
+    demo.await_status("three nodes", is_healthy);
     demo.ok(&["topic", "create", "three", "--replication-factor", "3"]);
     demo.ok(&[
         "topic",
@@ -150,38 +149,38 @@ fn a_node_is_drained_and_another_one_replaced() {
         }
     }
 
-    // Others take what they can.
+    // Draining moves every replica for which another node is available.
     let drained = demo.ok(&["cluster", "drain", "2", "--output", "json"]);
     let drained: Value = serde_json::from_str(&drained).unwrap();
     assert_eq!(drained["stay"], serde_json::json!(["three-0"]));
-    let status = demo.await_status("moves end", all_well);
+    let status = demo.await_status("moves end", is_healthy);
     assert_eq!(status["nodes"][1]["replicas"], 1, "{status}");
 
     demo.ok(&["topic", "delete", "two", "--yes"]);
 
-    // A node that lives is not given up; one that is gone with its disk is.
+    // A running node cannot be replaced; a dead one can.
     assert!(
-        demo.say(&["cluster", "replace", "3", "--yes"])
+        demo.cli(&["cluster", "replace", "3", "--yes"])
             .err
             .contains("stop it, and retry")
     );
-    kill_process(demo.process_of(3), Signal::KILL).unwrap();
-    // It may still be renaming something.
+    kill_process(demo.pid_of(3), Signal::KILL).unwrap();
+    // Retry, because the dying process may still be renaming a file.
     let data = demo.data.path().join("3/data");
     assert!((0..100).any(|_| std::fs::remove_dir_all(&data).is_ok()));
     let begun = Instant::now();
-    while demo.say(&["cluster", "replace", "3", "--yes"]).code != Some(0) {
-        assert!(begun.elapsed() < PATIENCE, "it is not given up");
+    while demo.cli(&["cluster", "replace", "3", "--yes"]).code != Some(0) {
+        assert!(begun.elapsed() < TIMEOUT, "it is not given up");
         std::thread::sleep(Duration::from_millis(500));
     }
-    // The demo starts it again, with an empty directory.
+    // The demo restarts the node with an empty directory.
     let status = demo.await_status("it is replaced", |status| {
-        all_well(status) && status["nodes"][2]["to_be_replaced"] == false
+        is_healthy(status) && status["nodes"][2]["to_be_replaced"] == false
     });
     assert_eq!(status["nodes"][2]["replicas"], 1, "{status}");
 
-    // What it has taken over counts when another one is gone.
-    kill_process(demo.process_of(1), Signal::KILL).unwrap();
+    // The new replica keeps the topic available after another node fails.
+    kill_process(demo.pid_of(1), Signal::KILL).unwrap();
     let read = demo.ok(&["consume", "three", "--exit"]);
     assert_eq!(read.lines().count(), RECORDS);
 

@@ -1,4 +1,4 @@
-//! Tables of which a broker can serve only some partitions: requests by key go on, and a query is complete or fails.
+//! Tables of which a broker can serve only some partitions: key lookups still work, and a query is complete or fails.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::redis::Client;
 use crate::starter::{Weir, weir};
-use crate::tables::{Answer, ask};
+use crate::tables::{HttpResponse, http};
 
 mod scattered;
 
@@ -50,9 +50,9 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     }
 }
 
-/// The first answer other than "unavailable".
-fn served(broker: &Weir, request: &str, body: &str) -> Answer {
-    eventually(|| match ask(broker, request, &[], body) {
+/// Retries a request while the response is "unavailable".
+fn retry_http(broker: &Weir, request: &str, body: &str) -> HttpResponse {
+    eventually(|| match http(broker, request, &[], body) {
         answer if matches!(answer.status, 503 | 504) || answer.body.contains("\"unavailable\"") => {
             Err(format!("{request}: {}", answer.body))
         }
@@ -61,7 +61,7 @@ fn served(broker: &Weir, request: &str, body: &str) -> Answer {
 }
 
 fn redis(client: &mut Client, command: &str) -> String {
-    eventually(|| match client.ask(command) {
+    eventually(|| match client.call(command) {
         answer if answer.contains("ERR") => Err(format!("{command}: {answer}")),
         answer => Ok(answer),
     })
@@ -71,11 +71,11 @@ fn keys() -> Vec<String> {
     (0..KEYS).map(|number| format!("k{number}")).collect()
 }
 
-/// Writes and reads every key through one broker, in all ways that go by key.
+/// Writes and reads every key through one broker, with every key-based API.
 fn check_by_key(broker: &Weir, round: u32) {
     let value = |key: &str, step: u32| json!({"id": key, "n": round * 10 + step});
     let check_all = |step| {
-        let rows = served(broker, "POST /kv/t", &json!({"get": keys()}).to_string()).json();
+        let rows = retry_http(broker, "POST /kv/t", &json!({"get": keys()}).to_string()).json();
         let rows: Vec<_> = rows["rows"]
             .as_array()
             .unwrap()
@@ -85,17 +85,20 @@ fn check_by_key(broker: &Weir, round: u32) {
         assert_eq!(rows, keys().iter().map(|key| value(key, step)).collect::<Vec<_>>());
     };
     for key in keys() {
-        let put = served(broker, &format!("PUT /kv/t/{key}"), &value(&key, 0).to_string());
+        let put = retry_http(broker, &format!("PUT /kv/t/{key}"), &value(&key, 0).to_string());
         assert_eq!(put.status, 200, "{}", put.body);
-        assert_eq!(served(broker, &format!("GET /kv/t/{key}"), "").json(), value(&key, 0));
+        assert_eq!(
+            retry_http(broker, &format!("GET /kv/t/{key}"), "").json(),
+            value(&key, 0)
+        );
     }
     check_all(0);
-    assert_eq!(served(broker, "GET /kv/t/nobody", "").status, 404);
-    assert_eq!(served(broker, "PUT /kv/t/twin", r#"{"id":"k1"}"#).status, 409);
+    assert_eq!(retry_http(broker, "GET /kv/t/nobody", "").status, 404);
+    assert_eq!(retry_http(broker, "PUT /kv/t/twin", r#"{"id":"k1"}"#).status, 409);
 
     let writes = |write: &dyn Fn(&String) -> Value| json!({"writes": keys().iter().map(write).collect::<Vec<_>>()});
     let batch = writes(&|key| json!({"key": key, "put": value(key, 1)}));
-    served(broker, "POST /kv/t", &batch.to_string());
+    retry_http(broker, "POST /kv/t", &batch.to_string());
     check_all(1);
 
     let mut client = Client::connect(broker);
@@ -113,7 +116,7 @@ fn check_by_key(broker: &Weir, round: u32) {
     check_all(3);
 
     let transaction = writes(&|key| json!({"topic": "t", "key": key, "put": value(key, 4)}));
-    served(broker, "POST /kv", &transaction.to_string());
+    retry_http(broker, "POST /kv", &transaction.to_string());
     check_all(4);
 
     let records: String = keys().iter().map(|key| format!("{key}={}\n", value(key, 5))).collect();
@@ -121,7 +124,7 @@ fn check_by_key(broker: &Weir, round: u32) {
     check_all(5);
 }
 
-/// Creates the topic `t` with three replicas, and then makes a table with a unique index of it.
+/// Creates the topic `t` with three replicas, then turns it into a table with a unique index.
 fn create(broker: &Weir, partitions: &str) {
     let create = ["topic", "create", "t", "--if-not-exists", "-p", partitions, "-r", "3"];
     let enable = [
@@ -133,35 +136,38 @@ fn create(broker: &Weir, partitions: &str) {
         "t",
     ];
     for command in [&create[..], &enable] {
-        eventually(|| match broker.say(command) {
+        eventually(|| match broker.cli(command) {
             said if said.code == Some(0) => Ok(()),
             said => Err(said.err),
         });
     }
-    assert_eq!(served(broker, "POST /kv/t", r#"{"indexes":"id:unique"}"#).status, 200);
+    assert_eq!(
+        retry_http(broker, "POST /kv/t", r#"{"indexes":"id:unique"}"#).status,
+        200
+    );
 }
 
 #[test]
-fn a_failed_log_directory_takes_no_key_of_a_replicated_table_along() {
+fn replicated_table_loses_no_key_when_log_directory_fails() {
     let brokers = cluster(200, 3);
     create(&brokers[0], "12");
     for key in keys() {
-        served(&brokers[0], &format!("PUT /kv/t/{key}"), "{}");
+        retry_http(&brokers[0], &format!("PUT /kv/t/{key}"), "{}");
     }
     std::fs::remove_file(brokers[0].data.path().join("second/weir.meta")).unwrap();
-    eventually(|| match brokers[0].say(&["cluster", "health"]).out {
+    eventually(|| match brokers[0].cli(&["cluster", "health"]).out {
         said if said.contains("the directory is offline") => Ok(()),
         said => Err(said),
     });
     for (broker, round) in brokers[..2].iter().zip(0..) {
         check_by_key(broker, round);
-        assert_eq!(served(broker, "GET /kv/t?count", "").json(), json!({"count": KEYS}));
-        assert_eq!(served(broker, "GET /kv/t?stats", "").json()["rows"], KEYS);
+        assert_eq!(retry_http(broker, "GET /kv/t?count", "").json(), json!({"count": KEYS}));
+        assert_eq!(retry_http(broker, "GET /kv/t?stats", "").json()["rows"], KEYS);
     }
     for key in keys() {
-        served(&brokers[0], &format!("PUT /kv/t/{key}?ttl=0.2"), "{}");
+        retry_http(&brokers[0], &format!("PUT /kv/t/{key}?ttl=0.2"), "{}");
     }
-    eventually(|| match served(&brokers[0], "GET /kv/t?count", "").json() {
+    eventually(|| match retry_http(&brokers[0], "GET /kv/t?count", "").json() {
         count if count == json!({"count": 0}) => Ok(()),
         count => Err(format!("rows do not expire: {count}")),
     });
@@ -177,10 +183,10 @@ fn a_table_that_cannot_be_loaded_is_reported() {
     let rows: String = (0..20_000).map(|number| format!("row{number}:{{}}\n")).collect();
     weir.ok(&["produce", "t", "-K", ":"], &rows);
     weir.ok(&["config", "set", "kv.enable=true", "--topic", "t", "--yes"], "");
-    assert_eq!(ask(&weir, "GET /kv/t?count", &[], "").status, 503);
+    assert_eq!(http(&weir, "GET /kv/t?count", &[], "").status, 503);
     weir.ok(&["produce", "t", "-K", ":"], "kafka:{}\n");
 
-    let health = weir.say(&["cluster", "health", "--output", "json"]);
+    let health = weir.cli(&["cluster", "health", "--output", "json"]);
     assert_eq!(health.code, Some(1), "{}", health.out);
     let health: Value = serde_json::from_str(&health.out).unwrap();
     let mut findings = health["findings"].as_array().unwrap().iter();
@@ -204,7 +210,7 @@ fn a_table_that_cannot_be_loaded_is_reported() {
 }
 
 #[test]
-fn a_corrupt_compressed_batch_is_an_error_and_no_row() {
+fn reading_row_from_corrupt_compressed_batch_fails() {
     let weir = Weir::start();
     weir.ok(
         &[
@@ -223,7 +229,7 @@ fn a_corrupt_compressed_batch_is_an_error_and_no_row() {
     weir.ok(&["produce", "t", "-K", "="], "ana={\"city\":\"Oslo\"}\n");
     // Loads the table without caching the first batch.
     weir.ok(&["produce", "t", "-K", "="], "bo={\"city\":\"Rome\"}\n");
-    assert_eq!(ask(&weir, "GET /kv/t/bo", &[], "").body, r#"{"city":"Rome"}"#);
+    assert_eq!(http(&weir, "GET /kv/t/bo", &[], "").body, r#"{"city":"Rome"}"#);
     let segment = weir.data.path().join("t-0/00000000000000000000.log");
     let at = std::fs::read(&segment)
         .unwrap()
@@ -232,6 +238,6 @@ fn a_corrupt_compressed_batch_is_an_error_and_no_row() {
         .unwrap();
     let file = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, b"A", at as u64).unwrap();
-    let read = ask(&weir, "GET /kv/t/ana", &[], "");
+    let read = http(&weir, "GET /kv/t/ana", &[], "");
     assert_eq!(read.status, 503, "{}", read.body);
 }

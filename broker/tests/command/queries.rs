@@ -1,4 +1,4 @@
-//! Searches over HTTP that end in some fields, sums or a sample, and searches that are watched.
+//! HTTP queries with projections, aggregates and samples, and filtered watches.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::starter::Weir;
-use crate::tables::{ask, start};
+use crate::tables::{http, start};
 
-/// A broker whose users lie in three partitions.
-fn with_users() -> Weir {
+/// Starts a broker with a three-partition `users` table.
+fn start_with_users() -> Weir {
     let weir = start(&["--set", "num.partitions=3"]);
     let users = [
         ("ana", r#"{"city":"Oslo","age":31,"home":{"zip":"0150","floor":2}}"#),
@@ -18,15 +18,15 @@ fn with_users() -> Weir {
         ("cy", r#"{"age":5}"#),
     ];
     for (key, value) in users {
-        assert_eq!(ask(&weir, &format!("PUT /kv/users/{key}"), &[], value).status, 200);
+        assert_eq!(http(&weir, &format!("PUT /kv/users/{key}"), &[], value).status, 200);
     }
     weir
 }
 
 #[test]
-fn endings_are_asked_for_by_words() {
-    let weir = with_users();
-    let get = |words: &str| ask(&weir, &format!("GET /kv/users?{words}"), &[], "");
+fn query_parameters_select_aggregates_projections_and_samples() {
+    let weir = start_with_users();
+    let get = |words: &str| http(&weir, &format!("GET /kv/users?{words}"), &[], "");
     let expected = json!({
         "columns": ["city", "count", "sum(age)", "max(age)", "max(home.zip)"],
         "groups": [[null, 1, 5, 5, null], ["Oslo", 2, 75, 44, "0150"]],
@@ -46,7 +46,7 @@ fn endings_are_asked_for_by_words() {
     assert!(all.contains(r#""value":{"age":44}"#) && !all.contains("Oslo"), "{all}");
 
     let bytes = ["Content-Type: application/octet-stream"];
-    assert_eq!(ask(&weir, "PUT /kv/blobs/a", &bytes, r#"{"n":1}"#).status, 200);
+    assert_eq!(http(&weir, "PUT /kv/blobs/a", &bytes, r#"{"n":1}"#).status, 200);
     for (words, reason) in [
         ("users?sum=city", "does not have a number in field city"),
         ("users?group=home", "does not have a scalar value in field home"),
@@ -63,7 +63,7 @@ fn endings_are_asked_for_by_words() {
         ("blobs?select=n", "are bytes"),
         ("blobs?watch&where=n=1", "are bytes"),
     ] {
-        let refused = ask(&weir, &format!("GET /kv/{words}"), &[], "");
+        let refused = http(&weir, &format!("GET /kv/{words}"), &[], "");
         assert!(
             refused.status == 400 && refused.body.contains(reason),
             "{words}: {}",
@@ -73,30 +73,30 @@ fn endings_are_asked_for_by_words() {
 }
 
 #[test]
-fn a_watcher_gets_only_the_rows_of_his_query() {
-    let weir = with_users();
+fn watch_delivers_only_rows_matching_its_filter() {
+    let weir = start_with_users();
     let mut stream = TcpStream::connect(&weir.kafka).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    // Without chunks.
+    // HTTP/1.0 avoids chunked encoding.
     let request = "GET /kv/users?watch&current&where=age%3E$1&arg=40 HTTP/1.0\r\nHost: localhost\r\n\r\n";
     stream.write_all(request.as_bytes()).unwrap();
     let rows = BufReader::new(stream).lines().map(Result::unwrap);
     let mut rows = rows.filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
     let mut told = || rows.next().map(|row| (row["key"].clone(), row["value"]["age"].clone()));
     assert_eq!(told(), Some((json!("bo"), json!(44))));
-    ask(&weir, "PATCH /kv/users/cy", &[], r#"{"age":6}"#);
-    ask(&weir, "PATCH /kv/users/bo", &[], r#"{"age":7}"#);
+    http(&weir, "PATCH /kv/users/cy", &[], r#"{"age":6}"#);
+    http(&weir, "PATCH /kv/users/bo", &[], r#"{"age":7}"#);
     assert_eq!(told(), Some((json!("bo"), Value::Null)));
-    ask(&weir, "PATCH /kv/users/cy", &[], r#"{"age":60}"#);
+    http(&weir, "PATCH /kv/users/cy", &[], r#"{"age":60}"#);
     assert_eq!(told(), Some((json!("cy"), json!(60))));
 }
 
 #[test]
-fn a_search_that_cannot_match_works_or_says_why() {
-    let weir = with_users();
-    ask(&weir, "PATCH /kv/users/ana", &[], r#"{"tags":["vip"]}"#);
-    ask(&weir, "PATCH /kv/users/bo", &[], r#"{"tags":["no-vip"]}"#);
-    let get = |words: &str| ask(&weir, &format!("GET /kv/users?{words}"), &[], "").json();
+fn warns_of_queries_and_indexes_that_cannot_match() {
+    let weir = start_with_users();
+    http(&weir, "PATCH /kv/users/ana", &[], r#"{"tags":["vip"]}"#);
+    http(&weir, "PATCH /kv/users/bo", &[], r#"{"tags":["no-vip"]}"#);
+    let get = |words: &str| http(&weir, &format!("GET /kv/users?{words}"), &[], "").json();
     for _ in ["without an index", "with one"] {
         assert_eq!(get("count&where=tags+contains+'vip'"), json!({"count": 1}));
         assert_eq!(get("where=tags+has+'x'"), json!({"rows": [], "next": null}));
@@ -112,7 +112,7 @@ fn a_search_that_cannot_match_works_or_says_why() {
             let warning = answer["warning"].as_str().unwrap_or_default();
             assert!(warning.contains(expected), "{words}: {answer}");
         }
-        let added = weir.say(&["kv", "add-index", "users", "tags"]);
+        let added = weir.cli(&["kv", "add-index", "users", "tags"]);
         assert!(added.code == Some(0) && !added.err.contains("warning"), "{}", added.err);
     }
     for (words, expected) in [
@@ -124,15 +124,15 @@ fn a_search_that_cannot_match_works_or_says_why() {
         (&["add-index", "users", "city+home"], "`home` is an object"),
         (&["add-index", "users", "age:text"], "`age` is a number"),
     ] {
-        let said = weir.say(&[&["kv"], words].concat());
+        let said = weir.cli(&[&["kv"], words].concat());
         assert!(
             said.code == Some(0) && said.err.contains(expected),
             "{words:?}: {}",
             said.err
         );
     }
-    // A row may have a field of that name.
-    ask(&weir, "PATCH /kv/users/cy", &[], r#"{"key":"k"}"#);
+    // No warning if a row does have a field named `key`.
+    http(&weir, "PATCH /kv/users/cy", &[], r#"{"key":"k"}"#);
     assert_eq!(get("count&where=key='k'"), json!({"count": 1}));
     assert_eq!(get("count&where=key='ana'"), json!({"count": 0}));
 }
@@ -150,7 +150,7 @@ fn compressed_tables_give_the_same_results() {
         for lines in [&rows, &updates] {
             weir.ok(&["produce", codec, "-K", "\t", "-z", codec], lines);
         }
-        let get = |request: &str| ask(&weir, &format!("GET /kv/{codec}{request}"), &[], "").json();
+        let get = |request: &str| http(&weir, &format!("GET /kv/{codec}{request}"), &[], "").json();
         let groups = json!([["c0", 9, 891], ["c1", 9, 891], ["c2", 9, 891]]);
         assert_eq!(get("?where=age=99&group=city&sum=age")["groups"], groups, "{codec}");
         assert_eq!(get("?where=age=0&count")["count"], 327, "{codec}");

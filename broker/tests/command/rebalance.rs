@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::starter::{Weir, said, weir_with};
+use crate::starter::{Weir, captured, weir_with};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Starts the brokers of one cluster, which the first three found.
+/// Starts the brokers of one cluster. The first three bootstrap it.
 struct Nodes {
     /// Distinguishes the addresses of concurrent tests.
     number: u8,
@@ -19,7 +19,7 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn found(number: u8) -> (Self, Vec<Weir>) {
+    fn bootstrap(number: u8) -> (Self, Vec<Weir>) {
         let state = tempfile::tempdir().unwrap();
         let nodes = Nodes { number, state };
         let brokers = thread::scope(|scope| {
@@ -33,7 +33,7 @@ impl Nodes {
     fn start(&self, id: i32) -> Weir {
         let address = |id| format!("127.{}.{}.{id}:9392", 1 + std::process::id() % 250, self.number);
         let founders = [1, 2, 3].map(|id| format!("{id}@{}", address(id))).join(",");
-        Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+        Weir::start_with(tempfile::tempdir().unwrap(), |command| {
             command.args(["--node-id", &id.to_string(), "--cluster", &founders]);
             command.args(["--peer-listen", &address(id)]);
             command.args(["--set", "weir.rebalance.disk.reserve.percent=0"]);
@@ -43,7 +43,7 @@ impl Nodes {
     }
 }
 
-fn await_that(what: &str, mut holds: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < TIMEOUT, "timed out until {what}");
@@ -55,7 +55,7 @@ fn dry_run(broker: &Weir) -> Value {
     broker.json(&["cluster", "rebalance", "--dry-run"])
 }
 
-/// One figure of each broker in a report.
+/// Returns one statistic for each broker in a rebalance report.
 fn column(report: &Value, when: &str, name: &str) -> Vec<u64> {
     let brokers = report["brokers"].as_array().unwrap().iter();
     brokers.map(|it| it[when][name].as_u64().unwrap()).collect()
@@ -76,7 +76,7 @@ fn is_led_by_preferred(broker: &Weir, topic: &str) -> bool {
 
 fn is_unbalanced(broker: &Weir) -> bool {
     broker
-        .say(&["cluster", "health"])
+        .cli(&["cluster", "health"])
         .out
         .contains("weir cluster rebalance")
 }
@@ -88,18 +88,18 @@ fn sorted_lines(text: &str) -> Vec<&str> {
 }
 
 #[test]
-fn a_new_broker_gets_its_share_after_a_cancelled_attempt() {
-    let (nodes, mut brokers) = Nodes::found(210);
+fn rebalance_fills_new_broker_after_cancelled_attempt() {
+    let (nodes, mut brokers) = Nodes::bootstrap(210);
     brokers[0].ok(&["topic", "create", "t", "-p", "16", "-r", "3"], "");
     let written: String = (0..200).map(|number| format!("key{number}:{number}\n")).collect();
     for index in 0..16 {
         brokers[0].ok(&["produce", "t", "-p", &index.to_string()], &written);
     }
-    await_that("the preferred replicas lead", || is_led_by_preferred(&brokers[0], "t"));
+    wait_until("the preferred replicas lead", || is_led_by_preferred(&brokers[0], "t"));
     assert!(!is_unbalanced(&brokers[0]));
     brokers.push(nodes.start(4));
     let (first, new) = (&brokers[0], &brokers[3]);
-    await_that("the health check warns", || is_unbalanced(first));
+    wait_until("the health check warns", || is_unbalanced(first));
     let plan = dry_run(new);
     assert_eq!(column(&plan, "before", "replicas"), [16, 16, 16, 0]);
     assert_eq!(column(&plan, "after", "replicas"), [12; 4]);
@@ -116,11 +116,11 @@ fn a_new_broker_gets_its_share_after_a_cancelled_attempt() {
     // At this rate the second move would start after many minutes.
     let mut slow = weir_with(first, &["cluster", "rebalance", "--throttle", "1"]);
     let slow = slow.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    await_that("one replica has moved", || {
+    wait_until("one replica has moved", || {
         dry_run(first)["running"]["moved"]["replicas"] == 1
     });
     assert_eq!(new.json(&["cluster", "rebalance", "--cancel"])["cancelled"], true);
-    let slow = said(slow.wait_with_output().unwrap());
+    let slow = captured(slow.wait_with_output().unwrap());
     assert!(
         slow.code == Some(1) && slow.out.contains("cancelled after moving 1 replica"),
         "{}{}",
@@ -135,7 +135,7 @@ fn a_new_broker_gets_its_share_after_a_cancelled_attempt() {
         (&json!("done"), &json!(11))
     );
     assert_eq!(column(&report, "after", "replicas"), [12; 4]);
-    await_that("each broker leads four", || {
+    wait_until("each broker leads four", || {
         column(&dry_run(first), "before", "leaders") == [4; 4]
     });
     assert!(dry_run(first)["moves"] == json!([]) && !is_unbalanced(first));
@@ -144,10 +144,10 @@ fn a_new_broker_gets_its_share_after_a_cancelled_attempt() {
 }
 
 #[test]
-fn a_broker_by_itself_has_nothing_to_rebalance() {
+fn rebalance_fails_on_standalone_broker() {
     let broker = Weir::start();
     for more in [&[][..], &["--dry-run"], &["--cancel"]] {
-        let said = broker.say(&[&["cluster", "rebalance"], more].concat());
+        let said = broker.cli(&[&["cluster", "rebalance"], more].concat());
         assert!(
             said.code == Some(1) && said.err.contains("not part of a cluster"),
             "{}",
@@ -158,11 +158,11 @@ fn a_broker_by_itself_has_nothing_to_rebalance() {
 
 /// The controller is killed during a throttled file transfer, and stays dead.
 #[test]
-fn a_rebalance_survives_its_controller_whose_replicas_are_recreated() {
+fn rebalance_survives_controller_loss_and_recreates_its_replicas() {
     if std::env::var("WEIR_TEST_SIZE").as_deref() != Ok("full") {
         return;
     }
-    let (nodes, mut brokers) = Nodes::found(211);
+    let (nodes, mut brokers) = Nodes::bootstrap(211);
     brokers[0].ok(&["topic", "create", "t", "-p", "2", "-r", "3"], "");
     let written = format!("{}\n", "x".repeat(100_000)).repeat(180);
     for index in ["0", "1"] {
@@ -174,7 +174,7 @@ fn a_rebalance_survives_its_controller_whose_replicas_are_recreated() {
         &["cluster", "rebalance", "--throttle=1000", "--output=json"],
     );
     let slow = slow.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    await_that("it has started", || {
+    wait_until("it has started", || {
         dry_run(&brokers[4])["running"]["planned"]["replicas"] == 2
     });
     thread::sleep(Duration::from_secs(5));
@@ -184,7 +184,7 @@ fn a_rebalance_survives_its_controller_whose_replicas_are_recreated() {
     let controller = brokers[4].json(&["cluster"])["controller"].as_u64().unwrap();
     drop(brokers.remove(controller as usize - 1));
     let last = &brokers[3];
-    await_that("the next controller waits for it", || {
+    wait_until("the next controller waits for it", || {
         let job = &dry_run(last)["running"];
         job["id"] == running["id"] && job["waiting_for"] == json!([controller])
     });
@@ -193,7 +193,7 @@ fn a_rebalance_survives_its_controller_whose_replicas_are_recreated() {
         "",
     );
     last.ok(&["cluster", "rebalance", "--throttle=1000000000"], "");
-    let slow = said(slow.wait_with_output().unwrap());
+    let slow = captured(slow.wait_with_output().unwrap());
     assert_eq!(slow.code, Some(0), "{}{}", slow.out, slow.err);
     let replicas = column(&dry_run(last), "before", "replicas");
     assert_eq!(
@@ -205,7 +205,7 @@ fn a_rebalance_survives_its_controller_whose_replicas_are_recreated() {
     let settings = ["weir.rebalance.enable=true", "weir.rebalance.interval.ms=500"];
     last.ok(&[&["config", "set", "--all-brokers"][..], &settings].concat(), "");
     last.ok(&["config", "set", "--broker", "5", "cordoned.log.dirs=*"], "");
-    await_that("the controller has emptied the cordoned broker", || {
+    wait_until("the controller has emptied the cordoned broker", || {
         let plan = dry_run(last);
         column(&plan, "before", "replicas")[4] == 0 && plan["running"].is_null()
     });

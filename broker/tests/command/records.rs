@@ -1,4 +1,4 @@
-//! Records written and read with the tools: in lines, as JSON, compressed, and what is said of them.
+//! `weir produce` and `weir consume` with plain lines, JSON and compression.
 
 use std::io::Read;
 use std::process::Stdio;
@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::starter::{Weir, said, weir_with};
+use crate::starter::{Weir, captured, weir_with};
 
 #[test]
-fn records_and_groups() {
+fn records_round_trip_and_group_offsets_can_be_reset() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t", "-p", "2"], "");
     let many: String = (0..20_000)
@@ -33,7 +33,7 @@ fn records_and_groups() {
 
     let plan = weir.json(&["group", "reset", "g", "--topic", "t", "--to-latest"]);
     assert_eq!(plan["executed"], false);
-    assert_eq!(weir.say(&["group", "describe", "g"]).code, Some(1));
+    assert_eq!(weir.cli(&["group", "describe", "g"]).code, Some(1));
     weir.ok(&["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"], "");
     let shifted = weir.json(&["group", "reset", "g", "--all-topics", "--shift-by", "-5", "--execute"]);
     assert_eq!(shifted["partitions"].as_array().map(Vec::len), Some(2));
@@ -43,18 +43,18 @@ fn records_and_groups() {
 }
 
 #[test]
-fn json_records_say_for_themselves_what_is_null() {
+fn json_input_rejects_key_flags_and_unknown_fields() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     for option in [&["-k", "x"][..], &["-K", ":"], &["-Z"]] {
-        let said = weir.say(&[&["produce", "t", "--input", "json"], option].concat());
+        let said = weir.cli(&[&["produce", "t", "--input", "json"], option].concat());
         assert!(
             said.code == Some(2) && said.err.contains("--input json"),
             "{option:?}: {}",
             said.err
         );
     }
-    let said = said(weir.run(
+    let said = captured(weir.run(
         &["produce", "t", "--input", "json"],
         b"{\"value\":\"a\"}\n{\"val\":\"b\"}\n",
     ));
@@ -68,9 +68,9 @@ fn json_records_say_for_themselves_what_is_null() {
     assert_eq!(weir.ok(&["consume", "t", "-e"], ""), "a\n");
 }
 
-/// Many records in few bytes are not all in memory at once.
+/// Highly compressed records must not all be decompressed at once.
 #[test]
-fn what_is_compressed_is_read_in_pieces() {
+fn consumer_memory_is_bounded_with_compressed_batches() {
     const RECORDS: usize = 300_000;
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t", "--partitions", "4"], "");
@@ -81,7 +81,7 @@ fn what_is_compressed_is_read_in_pieces() {
     );
     let mut command = weir_with(&weir, &["consume", "t"]);
     let mut consumer = command.stdout(Stdio::piped()).spawn().unwrap();
-    // Nobody reads: it takes what it may take ahead.
+    // Leave stdout unread, so the consumer prefetches as much as it can.
     let status = format!("/proc/{}/status", consumer.id());
     let mut memory = 0;
     for _ in 0..30 {
@@ -96,15 +96,15 @@ fn what_is_compressed_is_read_in_pieces() {
     consumer.wait().unwrap();
     read.truncate(line.len());
     assert_eq!(read, line);
-    // All of it would be 300 MB and more.
+    // Decompressing everything would take at least 300 MB.
     assert!(memory < 150_000, "{memory} kB");
 }
 
 #[test]
-fn it_is_said_where_records_were_written() {
+fn produce_reports_partition_and_offsets() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
-    let produce = |args: &[&str]| said(weir.run(&[&["produce", "t"], args].concat(), b"a\nb\n"));
+    let produce = |args: &[&str]| captured(weir.run(&[&["produce", "t"], args].concat(), b"a\nb\n"));
     let first = produce(&[]);
     assert_eq!(
         (first.out.as_str(), first.err.as_str()),

@@ -1,4 +1,4 @@
-//! Tables over Redis' protocol, at the port of Kafka's.
+//! Tables over the Redis protocol, on the Kafka port.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::starter::Weir;
 
-/// A client that speaks the protocol by hand.
+/// A minimal RESP client.
 pub(crate) struct Client {
     stream: BufReader<TcpStream>,
 }
@@ -31,13 +31,13 @@ impl Client {
         self.stream.get_mut().write_all(&bytes).unwrap();
     }
 
-    pub(crate) fn ask(&mut self, command: &str) -> String {
+    pub(crate) fn call(&mut self, command: &str) -> String {
         self.send(&[command]);
-        self.answer()
+        self.read_reply()
     }
 
-    /// The next answer in one line; of bytes only they.
-    fn answer(&mut self) -> String {
+    /// Reads the next reply as one line. Bulk strings and arrays lose their length prefix.
+    fn read_reply(&mut self) -> String {
         let mut line = String::new();
         self.stream.read_line(&mut line).unwrap();
         let line = line.trim_end();
@@ -48,14 +48,14 @@ impl Client {
                 self.stream.read_exact(&mut bytes).unwrap();
                 String::from_utf8_lossy(&bytes[..len]).into_owned()
             }
-            ("*", Ok(len)) => (0..len).map(|_| self.answer()).collect::<Vec<_>>().join(" "),
+            ("*", Ok(len)) => (0..len).map(|_| self.read_reply()).collect::<Vec<_>>().join(" "),
             _ => line.to_owned(),
         }
     }
 
     pub(crate) fn check(&mut self, answers: &[(&str, &str)]) {
         for (command, answer) in answers {
-            let found = self.ask(command);
+            let found = self.call(command);
             assert!(
                 found == *answer || found.contains(answer) && answer.len() > 12,
                 "{command}: {found}"
@@ -65,7 +65,7 @@ impl Client {
 }
 
 pub(crate) fn start(more: &[&str]) -> Weir {
-    Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.args(more);
     })
 }
@@ -82,7 +82,7 @@ fn rows_are_the_same_for_redis_and_for_kafka() {
     weir.ok(&["produce", "redis", "-K", "="], "session:7=bo\n");
     redis.check(&[("GET session:7", "bo"), ("DBSIZE", ":2")]);
 
-    // A table of JSON says what is none.
+    // A JSON table rejects values that are not JSON objects.
     weir.ok(&["kv", "put", "users", "ana", r#"{"city":"Oslo"}"#], "");
     redis.check(&[
         ("SELECT users", "+OK"),
@@ -105,7 +105,7 @@ fn rows_are_the_same_for_redis_and_for_kafka() {
 }
 
 #[test]
-fn what_arrives_together_is_done_in_its_order() {
+fn pipelined_commands_execute_in_order() {
     let mut weir = start(&[]);
     let mut threads = Vec::new();
     for _ in 0..4 {
@@ -122,16 +122,16 @@ fn what_arrives_together_is_done_in_its_order() {
             ];
             for _ in 0..20 {
                 client.send(&commands.repeat(10));
-                let answers: Vec<_> = (0..commands.len() * 10).map(|_| client.answer()).collect();
+                let answers: Vec<_> = (0..commands.len() * 10).map(|_| client.read_reply()).collect();
                 assert!(answers.iter().all(|answer| !answer.starts_with('-')), "{answers:?}");
             }
         }));
     }
     threads.into_iter().for_each(|thread| thread.join().unwrap());
     let mut client = Client::connect(&weir);
-    assert_eq!(client.ask("GET counter"), (4 * 20 * 10 * 3).to_string());
+    assert_eq!(client.call("GET counter"), (4 * 20 * 10 * 3).to_string());
 
-    // A transaction depends on what was watched.
+    // A write to a watched key aborts the transaction.
     let mut other = Client::connect(&weir);
     client.check(&[("WATCH counter", "+OK"), ("MULTI", "+OK"), ("SET counter 0", "+QUEUED")]);
     other.check(&[("INCR counter", ":2401")]);
@@ -140,7 +140,7 @@ fn what_arrives_together_is_done_in_its_order() {
 }
 
 #[test]
-fn commands_go_over_all_partitions_of_a_table() {
+fn multi_key_commands_span_partitions() {
     let mut weir = start(&[]);
     let table = ["cleanup.policy=compact", "kv.enable=true", "kv.value=bytes"];
     let table = table.iter().flat_map(|setting| ["--config", setting]);
@@ -177,12 +177,12 @@ fn commands_go_over_all_partitions_of_a_table() {
         ("GET c", "10"),
     ]);
     redis.send(&["MSET a 1 b 1 c 1", "INCR a", "MGET a b c", "DEL a b c", "DBSIZE"]);
-    assert_eq!([(); 5].map(|()| redis.answer()), ["+OK", ":2", "2 1 1", ":3", ":5"]);
+    assert_eq!([(); 5].map(|()| redis.read_reply()), ["+OK", ":2", "2 1 1", ":3", ":5"]);
     weir.stop();
 }
 
 #[test]
-fn a_cursor_outlives_a_restart() {
+fn scan_cursor_survives_restart() {
     let mut weir = start(&[]);
     let mut client = Client::connect(&weir);
     client.send(
@@ -193,10 +193,10 @@ fn a_cursor_outlives_a_restart() {
             .map(String::as_str)
             .collect::<Vec<_>>(),
     );
-    (0..200).for_each(|_| assert_eq!(client.answer(), "+OK"));
+    (0..200).for_each(|_| assert_eq!(client.read_reply(), "+OK"));
     let (mut found, mut cursor) = (Vec::new(), "0".to_owned());
     loop {
-        let page = client.ask(&format!("SCAN {cursor} COUNT 30"));
+        let page = client.call(&format!("SCAN {cursor} COUNT 30"));
         let mut words = page.split(' ').filter(|word| !word.is_empty()).map(str::to_owned);
         cursor = words.next().unwrap();
         found.extend(words);
@@ -216,7 +216,7 @@ fn a_cursor_outlives_a_restart() {
 }
 
 #[test]
-fn what_cannot_be_done_is_told_and_harms_nobody() {
+fn bad_commands_and_slow_readers_do_not_affect_other_clients() {
     let mut weir = start(&["--set", "auto.create.topics.enable=false"]);
     let mut client = Client::connect(&weir);
     client.check(&[
@@ -248,27 +248,27 @@ fn what_cannot_be_done_is_told_and_harms_nobody() {
         ("GET k", "v"),
     ]);
 
-    // A command that is none ends its connection, behind the answers to those before it.
+    // A protocol error closes the connection, after the replies to earlier commands.
     client
         .stream
         .get_mut()
         .write_all(b"*1\r\n$4\r\nPING\r\nPOST / HTTP/1.1\r\n")
         .unwrap();
-    assert_eq!(client.answer(), "+PONG");
+    assert_eq!(client.read_reply(), "+PONG");
     assert!(
         client
-            .answer()
+            .read_reply()
             .starts_with("-ERR Protocol error: HTTP request on a Redis connection")
     );
     assert_eq!(client.stream.read(&mut [0]).unwrap(), 0);
 
-    // Who does not read his answers gets no more, and others go on.
+    // A client that does not read its replies is paused without blocking others.
     let value = "x".repeat(900 << 10);
     let (mut greedy, mut other) = (Client::connect(&weir), Client::connect(&weir));
-    assert_eq!(greedy.ask(&format!("SET large {value}")), "+OK");
+    assert_eq!(greedy.call(&format!("SET large {value}")), "+OK");
     greedy.send(&["GET large"; 300]);
     other.check(&[("GET k", "v"), ("SET k w", "+OK")]);
-    (0..300).for_each(|_| assert_eq!(greedy.answer().len(), value.len()));
+    (0..300).for_each(|_| assert_eq!(greedy.read_reply().len(), value.len()));
     weir.stop();
 
     let mut weir = start(&["--set", "weir.doors=kafka,http"]);
@@ -289,15 +289,15 @@ fn large_transactions_do_not_wait_for_each_other() {
                 let mut redis = Client::connect(weir);
                 let patience = Some(Duration::from_secs(120));
                 redis.stream.get_ref().set_read_timeout(patience).unwrap();
-                assert_eq!(redis.ask("MULTI"), "+OK");
+                assert_eq!(redis.call("MULTI"), "+OK");
                 for key in 0..12 {
-                    assert_eq!(redis.ask(&format!("SET {client}:{key} {value}")), "+QUEUED");
+                    assert_eq!(redis.call(&format!("SET {client}:{key} {value}")), "+QUEUED");
                 }
-                assert!(redis.ask("EXEC").starts_with("+OK +OK"));
+                assert!(redis.call("EXEC").starts_with("+OK +OK"));
             });
         }
     });
-    assert_eq!(Client::connect(&weir).ask("DBSIZE"), ":36");
+    assert_eq!(Client::connect(&weir).call("DBSIZE"), ":36");
     weir.stop();
 }
 
@@ -330,7 +330,7 @@ fn watch_notices_a_key_that_was_created_and_is_gone_again() {
     let mut weir = start(&[]);
     let (mut client, mut other) = (Client::connect(&weir), Client::connect(&weir));
     let slow = format!("EVAL {SLOW} 0");
-    // The first one also creates the topic.
+    // The first case also creates the topic.
     for (between, expected) in [
         (&["SET k v", "DEL k"][..], "*-1"),
         (&["SADD k a", "SREM k a"], "*-1"),
@@ -340,19 +340,19 @@ fn watch_notices_a_key_that_was_created_and_is_gone_again() {
         (&[], "+PONG"),
     ] {
         client.check(&[("WATCH k", "+OK")]);
-        between.iter().for_each(|command| _ = other.ask(command));
+        between.iter().for_each(|command| _ = other.call(command));
         client.check(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("EXEC", expected)]);
     }
-    // In a pipeline nothing is committed yet.
+    // The same within a pipeline, where the earlier writes are not yet committed.
     for (first, expected) in [
         (["SET k v", "DEL k", "WATCH k"], "+PONG"),
         (["WATCH k", "SET k v", "DEL k"], "*-1"),
     ] {
         client.send(&[first, ["MULTI", "PING", "EXEC"]].concat());
-        let answers: Vec<_> = (0..6).map(|_| client.answer()).collect();
+        let answers: Vec<_> = (0..6).map(|_| client.read_reply()).collect();
         assert_eq!(answers[5], expected, "{first:?}");
     }
-    // The deletion of a key that had expired before WATCH is no change.
+    // Deleting a key that expired before WATCH does not abort the transaction.
     client.check(&[("SET k v PX 10", "+OK"), (&slow, "$-1"), ("WATCH k", "+OK")]);
     let begun = Instant::now();
     while !weir
@@ -383,13 +383,13 @@ fn a_transaction_is_discarded_after_a_failed_watch() {
 }
 
 #[test]
-fn the_keys_that_a_script_reads_are_bounded() {
+fn script_reading_many_large_keys_hits_a_limit() {
     let mut weir = start(&[]);
     let script = "local\tk=('k'):rep(1e6)for\ti=1,100\tdo\tredis.call('get',i..k)end";
     let mut client = Client::connect(&weir);
     client.check(&[("SET k v", "+OK")]);
-    let answer = client.ask(&format!("EVAL {script} 0"));
-    // On a busy machine its time may be over first.
+    let answer = client.call(&format!("EVAL {script} 0"));
+    // On a busy machine the script may hit its time limit first.
     assert!(answer.contains("48 MiB") || answer.contains("has run for"), "{answer}");
     weir.stop();
 }
@@ -418,7 +418,7 @@ fn reads_of_several_records_in_one_partition_are_atomic() {
             let mut reader = Client::connect(&weir);
             scope.spawn(move || {
                 while Instant::now() < end {
-                    let reply = reader.ask(command);
+                    let reply = reader.call(command);
                     assert!(is_consistent(&reply), "{command:.20}: {reply}");
                 }
             });
@@ -431,7 +431,7 @@ fn reads_of_several_records_in_one_partition_are_atomic() {
                 ["RENAME left right", "RENAME right left"][round % 2].to_owned(),
                 format!("DEL {all}"),
             ] {
-                let reply = writer.ask(&command);
+                let reply = writer.call(&command);
                 assert!(!reply.starts_with('-'), "{command:.20}: {reply}");
             }
         }
@@ -445,7 +445,7 @@ fn blocked_clients_are_served_in_order_before_the_next_command() {
     let block = |command| {
         let mut client = Client::connect(&weir);
         client.send(&["PING", command]);
-        assert_eq!(client.answer(), "+PONG");
+        assert_eq!(client.read_reply(), "+PONG");
         client
     };
     let mut writer = Client::connect(&weir);
@@ -471,11 +471,11 @@ fn blocked_clients_are_served_in_order_before_the_next_command() {
     ];
     writer.send(&writes);
     assert_eq!(
-        writes.map(|_| writer.answer()),
+        writes.map(|_| writer.read_reply()),
         ["+OK", "+QUEUED", "+QUEUED", ":1 :1", ":4", ":1", "1-0", "+OK"]
     );
     assert_eq!(
-        blocked.each_mut().map(Client::answer),
+        blocked.each_mut().map(Client::read_reply),
         [
             "l a",
             "b",

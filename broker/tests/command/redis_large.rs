@@ -4,21 +4,21 @@ use std::time::{Duration, Instant};
 
 use crate::redis::{Client, start};
 use crate::starter::Weir;
-use crate::tables::ask;
+use crate::tables::http;
 
 fn numbered(count: usize, word: impl Fn(usize) -> String) -> String {
     Vec::from_iter((0..count).map(word)).join(" ")
 }
 
-/// Waits until the sweeper has left at most so many records.
-fn await_records(weir: &Weir, most: u64) {
+/// Waits until background cleanup leaves at most `max` records.
+fn await_records(weir: &Weir, max: u64) {
     let count = || {
-        ask(weir, "GET /kv/redis?count", &[], "").json()["count"]
+        http(weir, "GET /kv/redis?count", &[], "").json()["count"]
             .as_u64()
             .unwrap()
     };
     let end = Instant::now() + Duration::from_secs(300);
-    while count() > most {
+    while count() > max {
         assert!(Instant::now() < end, "{} records are left", count());
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -49,7 +49,7 @@ fn trimmed_elements_are_gone_at_once_and_swept_after_a_restart() {
         ("ZMSCORE z m5 m7 m990", "$-1 7 990"),
     ];
     client.check(&reads);
-    // 111 elements, and a few pages, heads and owners.
+    // 111 elements, plus a few bookkeeping records of the collections.
     await_records(&weir, 130);
     client.check(&reads);
     weir.stop();
@@ -79,7 +79,7 @@ fn collections_larger_than_a_batch_are_written_whole_or_not_at_all() {
         ("DEL l", ":1"),
     ]);
     await_records(&weir, 35 + 3);
-    assert!(client.ask("LRANGE kept 0 -1") == numbered(35, value));
+    assert!(client.call("LRANGE kept 0 -1") == numbered(35, value));
     weir.stop();
 }
 

@@ -1,5 +1,5 @@
-//! Data directories that released versions wrote open whole: `released/COMMIT/` has one that was stopped in order, one whose
-//! broker was killed under a producer, and what that release printed of the first.
+//! Data directories from earlier releases open without loss. Each `released/COMMIT/` has a cleanly stopped directory,
+//! one whose broker was killed while producing, and that release's output for the first.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use crate::starter::Weir;
 
 const TOPICS: [&str; 3] = ["orders", "latest", "grown"];
 
-/// So that nothing goes with time.
-const KEPT: [&str; 6] = [
+/// Disables retention, compaction and offset expiry.
+const KEEP_FOREVER: [&str; 6] = [
     "--set",
     "log.retention.ms=-1",
     "--set",
@@ -21,23 +21,23 @@ const KEPT: [&str; 6] = [
 ];
 
 #[test]
-fn data_of_each_release_opens_whole() {
+fn opens_data_of_every_release_without_loss() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/command/released");
     for release in std::fs::read_dir(releases).unwrap() {
         let release = release.unwrap().path();
-        let expected = String::from_utf8(unpacked(&release.join("expected.txt.zst"))).unwrap();
-        let stopped = shown(&opened(&release, "stopped"));
+        let expected = String::from_utf8(decompress(&release.join("expected.txt.zst"))).unwrap();
+        let stopped = dump_state(&start_on_archive(&release, "stopped"));
         assert_eq!(stopped, expected.lines().map(str::to_owned).collect(), "{release:?}");
-        // More was written until the kill.
-        let killed = shown(&opened(&release, "killed"));
+        // The killed broker received more records.
+        let killed = dump_state(&start_on_archive(&release, "killed"));
         assert!(killed.is_superset(&stopped), "{release:?}: {:?}", &stopped - &killed);
     }
 }
 
 #[test]
-fn older_data_keeps_its_features_until_they_are_raised() {
+fn old_data_keeps_feature_levels_until_upgrade() {
     let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/command/released/67af193");
-    let weir = opened(&release, "stopped");
+    let weir = start_on_archive(&release, "stopped");
     let level = |name: &str| {
         let features = weir.json(&["cluster"])["features"].as_array().cloned().unwrap();
         features
@@ -60,24 +60,24 @@ fn older_data_keeps_its_features_until_they_are_raised() {
     );
 }
 
-fn unpacked(file: &PathBuf) -> Vec<u8> {
+fn decompress(file: &PathBuf) -> Vec<u8> {
     zstd::decode_all(std::fs::File::open(file).unwrap()).unwrap()
 }
 
-/// A broker on a copy of a data directory.
-fn opened(release: &Path, name: &str) -> Weir {
+/// Starts a broker on a copy of an archived data directory.
+fn start_on_archive(release: &Path, name: &str) -> Weir {
     let dir = tempfile::tempdir().unwrap();
-    let archive = unpacked(&release.join(format!("{name}.tar.zst")));
+    let archive = decompress(&release.join(format!("{name}.tar.zst")));
     for entry in tar::Archive::new(archive.as_slice()).entries().unwrap() {
         let mut entry = entry.unwrap();
         let path = dir.path().join(entry.path().unwrap().strip_prefix(name).unwrap());
         entry.unpack(path).unwrap();
     }
-    Weir::open(dir, &KEPT)
+    Weir::open(dir, &KEEP_FOREVER)
 }
 
-/// Lines as the release's own tools gave them: records, committed offsets, topics, a setting.
-fn shown(weir: &Weir) -> BTreeSet<String> {
+/// Returns the records, committed offsets, topics and one setting, in the format of `expected.txt`.
+fn dump_state(weir: &Weir) -> BTreeSet<String> {
     let mut lines: BTreeSet<String> = ["groups", "topics", "config"].map(|part| format!("== {part}")).into();
     for topic in TOPICS {
         lines.insert(format!("== {topic}"));

@@ -1,5 +1,6 @@
-//! Clusters that released versions wrote go on whole, and are finalized only when somebody says so and all nodes are there.
-//! Each file in `released_clusters` has the data of three nodes, as `python3 -m faults.upgrade --pack` of `compat-tests` leaves it.
+//! Clusters from earlier releases start without loss. An upgrade is finalized only on request, with all nodes
+//! reachable. Each file in `released_clusters` has three nodes' data, written by `python3 -m faults.upgrade --pack` in
+//! `compat-tests`.
 
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -9,11 +10,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::RemoveRaftVoterRequest;
 use serde_json::Value;
 
-use crate::secured::wire::Wire;
-use crate::starter::{Said, said, weir};
+use crate::secured::wire::Conn;
+use crate::starter::{CliOutput, captured, weir};
 
-/// Without what is waited for after so long it will not come.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const QUOTA: [&str; 4] = ["quota", "set", "producer_byte_rate=1MB", "--default-user"];
 const LIST_INDEX: [&str; 4] = ["kv", "add-index", "users", "items[].sku"];
 
@@ -22,11 +22,12 @@ struct Cluster {
     nodes: Vec<Child>,
 }
 
-/// Of a node: 0 for clients, 1 for the other nodes. Below the ports that the system gives out, and above those of the other tests.
-fn address(node: u32, purpose: u32) -> String {
+/// Returns a node's address: `listener` is 0 for clients and 1 for peers. The ports are above the other tests' and
+/// below the ephemeral range.
+fn address(node: u32, listener: u32) -> String {
     format!(
         "127.0.0.1:{}",
-        31_000 + 10 * (std::process::id() % 100) + 2 * node + purpose
+        31_000 + 10 * (std::process::id() % 100) + 2 * node + listener
     )
 }
 
@@ -62,77 +63,78 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for node in &mut self.nodes {
-            // It may have ended.
+            // The process may have exited already.
             let _ = node.kill();
             let _ = node.wait();
         }
     }
 }
 
-/// Asks the first node until it says so.
-fn until(args: &[&str], is_so: impl Fn(&Said) -> bool) -> Said {
+/// Retries a CLI command against node 1 until its output satisfies `condition`.
+fn retry_until(args: &[&str], condition: impl Fn(&CliOutput) -> bool) -> CliOutput {
     let begun = Instant::now();
     loop {
-        let said = said(weir().env("WEIR_BOOTSTRAP", address(1, 0)).args(args).output().unwrap());
-        if is_so(&said) {
+        let said = captured(weir().env("WEIR_BOOTSTRAP", address(1, 0)).args(args).output().unwrap());
+        if condition(&said) {
             return said;
         }
-        assert!(begun.elapsed() < PATIENCE, "{args:?}: {}{}", said.out, said.err);
+        assert!(begun.elapsed() < TIMEOUT, "{args:?}: {}{}", said.out, said.err);
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-fn done(args: &[&str]) -> String {
-    until(args, |said| said.code == Some(0)).out
+fn retry_ok(args: &[&str]) -> String {
+    retry_until(args, |said| said.code == Some(0)).out
 }
 
 #[test]
-fn a_cluster_of_each_release_goes_on_and_is_finalized() {
+fn cluster_of_every_release_starts_and_finalizes_upgrade() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/command/released_clusters");
     for archive in std::fs::read_dir(releases).unwrap() {
         let mut cluster = Cluster::unpack(&archive.unwrap().path());
         cluster.start(1);
         cluster.start(2);
         for command in [&["cluster", "upgrade"][..], &["cluster", "upgrade", "--dry-run"]] {
-            until(command, |said| {
+            retry_until(command, |said| {
                 assert_ne!(said.code, Some(0), "{}", said.out);
                 said.err.contains("node 3 is unreachable")
             });
         }
         cluster.start(3);
-        until(&["cluster", "health"], |said| said.code == Some(0));
+        retry_until(&["cluster", "health"], |said| said.code == Some(0));
 
-        let mut records: Vec<u32> = done(&["consume", "orders", "-e"])
+        let mut records: Vec<u32> = retry_ok(&["consume", "orders", "-e"])
             .lines()
             .map(|it| it.parse().unwrap())
             .collect();
         records.sort_unstable();
         assert!(records.into_iter().eq(0..100));
-        let group: Value = serde_json::from_str(&done(&["group", "describe", "readers", "--output", "json"])).unwrap();
+        let group: Value =
+            serde_json::from_str(&retry_ok(&["group", "describe", "readers", "--output", "json"])).unwrap();
         let offsets = group[0]["offsets"].as_array().unwrap().iter();
         assert_eq!(offsets.map(|it| it["committed"].as_i64().unwrap()).sum::<i64>(), 100);
-        assert!(done(&["kv", "get", "users", "ana"]).contains("Oslo"));
+        assert!(retry_ok(&["kv", "get", "users", "ana"]).contains("Oslo"));
 
         for command in [
             QUOTA,
             LIST_INDEX,
             ["config", "set", "kv.indexes=items[].sku", "--topic=users"],
         ] {
-            until(&command, |said| {
+            retry_until(&command, |said| {
                 assert_ne!(said.code, Some(0));
                 said.err.contains("run `weir cluster upgrade`")
             });
         }
         for node in 1..=3 {
             let removal = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(3);
-            let response = Wire::plain(&address(node, 0)).ask(0, &removal).unwrap();
+            let response = Conn::plain(&address(node, 0)).call(0, &removal).unwrap();
             assert_eq!(response.error_code, ResponseError::UnsupportedVersion.code());
         }
         assert!((1..=3).all(|node| cluster.has_format(node, 2)), "it can still go back");
-        done(&["cluster", "upgrade"]);
-        done(&QUOTA);
-        done(&LIST_INDEX);
-        until(&["quota", "list"], |said| {
+        retry_ok(&["cluster", "upgrade"]);
+        retry_ok(&QUOTA);
+        retry_ok(&LIST_INDEX);
+        retry_until(&["quota", "list"], |said| {
             said.out.contains("1000000") && (1..=3).all(|node| cluster.has_format(node, 6))
         });
     }

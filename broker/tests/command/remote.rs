@@ -1,4 +1,4 @@
-//! Programs with a broker's tables: what they do with a database of their own, they do with this one.
+//! The `weir` crate behaves the same against a broker as with an embedded database.
 
 use weir::Weir as Database;
 
@@ -15,17 +15,16 @@ mod users;
 use crate::shared::run_all;
 use crate::starter::Weir;
 
-/// A broker, and a program's way to it.
-async fn served() -> (Database, Weir) {
-    let weir = Weir::start_as(tempfile::tempdir().unwrap(), |_| {});
+async fn start_and_connect() -> (Database, Weir) {
+    let weir = Weir::start_with(tempfile::tempdir().unwrap(), |_| {});
     (Database::connect(&weir.kafka).await.unwrap(), weir)
 }
 
-run_all!(crate::remote::served());
+run_all!(crate::remote::start_and_connect());
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_prints_the_same_wherever_its_rows_are() {
-    let (remote, _weir) = served().await;
+async fn examples_print_same_output_embedded_and_remote() {
+    let (remote, _weir) = start_and_connect().await;
     let mut printed = Vec::new();
     for db in [Database::memory().unwrap(), remote] {
         let mut out = Vec::new();
@@ -39,20 +38,20 @@ async fn a_program_prints_the_same_wherever_its_rows_are() {
 }
 
 #[tokio::test]
-async fn who_finds_no_tables_is_told_what_to_do() {
+async fn connect_errors_give_hints_and_dead_addresses_are_skipped() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
         .unwrap();
     let refused = Database::connect(closed.to_string()).await.unwrap_err().to_string();
     assert!(refused.contains("weir serve"), "{refused}");
-    let weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    let weir = Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.args(["--set", "weir.doors=kafka"]);
     });
     let refused = Database::connect(&weir.kafka).await.unwrap_err().to_string();
     assert!(refused.contains("weir.doors"), "{refused}");
-    // The first address that answers is taken.
-    let (db, weir) = served().await;
+    // The client uses the first reachable address.
+    let (db, weir) = start_and_connect().await;
     drop(db);
     let both = Database::connect(format!("{closed}, {}", weir.kafka)).await.unwrap();
     both.kv("t").put("a", "1").await.unwrap();

@@ -1,4 +1,4 @@
-//! Programs whose tables are those of three brokers: they need not know which of them has a row.
+//! The `weir` crate against three brokers: a client need not know which broker has a row.
 
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -11,16 +11,16 @@ use crate::shared::watch::told;
 use crate::shared::{User, run_all, user};
 use crate::starter::Weir;
 
-/// Three brokers, and a program's way to one after the other of them.
-async fn served() -> (Database, Vec<Weir>) {
-    served_from(tempfile::tempdir().unwrap(), 2).await
+/// Starts three brokers and connects a client. Successive calls connect to a different broker first.
+async fn start_cluster() -> (Database, Vec<Weir>) {
+    start_cluster_with(tempfile::tempdir().unwrap(), 2).await
 }
 
-/// The same where the first broker has this data directory, and tables have so many replicas.
-pub(crate) async fn served_from(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
+/// Like `start_cluster`, with `data` as the first broker's directory and this default replication factor.
+pub(crate) async fn start_cluster_with(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
     static CLUSTERS: AtomicU8 = AtomicU8::new(0);
     let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
-    // Nobody else has any of these addresses.
+    // No other test uses these addresses.
     let process = 1 + (std::process::id() % 250) as u8;
     let nodes = [1, 2, 3].map(|node| format!("{node}@127.{process}.{cluster}.{node}:9391"));
     let (nodes, folder) = (nodes.join(","), tempfile::tempdir().unwrap());
@@ -31,7 +31,7 @@ pub(crate) async fn served_from(data: tempfile::TempDir, replicas: u8) -> (Datab
         let data = data.take().unwrap_or_else(|| tempfile::tempdir().unwrap());
         let (nodes, secret) = (nodes.clone(), secret.clone());
         std::thread::spawn(move || {
-            Weir::start_as(data, |command| {
+            Weir::start_with(data, |command| {
                 command.args(["--node-id", &node.to_string(), "--cluster", &nodes]);
                 command.arg("--cluster-secret-file").arg(secret);
                 command.args(["--set", &format!("default.replication.factor={replicas}")]);
@@ -41,7 +41,7 @@ pub(crate) async fn served_from(data: tempfile::TempDir, replicas: u8) -> (Datab
     };
     let starting = [1, 2, 3].map(start);
     let brokers = starting.map(|broker| broker.join().unwrap());
-    // The one that is asked has the rows, leads them, or does neither.
+    // Rotate the bootstrap broker, so that it is sometimes the leader, a follower, or no replica at all.
     let first = usize::from(cluster) % brokers.len();
     let addresses: Vec<_> = brokers
         .iter()
@@ -54,7 +54,7 @@ pub(crate) async fn served_from(data: tempfile::TempDir, replicas: u8) -> (Datab
     (db, brokers.into())
 }
 
-/// Moves one from a counter of the first table to one of the second.
+/// Atomically decrements a counter in the table `from` and increments one in `to`.
 async fn transfer(db: &Database, from: &'static str, to: &'static str) {
     let work = async move |tx: weir::Transaction| {
         tx.kv(from).increment("ana", -1).await?;
@@ -64,10 +64,10 @@ async fn transfer(db: &Database, from: &'static str, to: &'static str) {
 }
 
 #[tokio::test]
-async fn transactions_over_several_tables_go_on_when_a_node_has_become_one_of_three() {
+async fn multi_table_transactions_work_after_growing_into_cluster() {
     let data = tempfile::tempdir().unwrap();
     transfer(&Database::open(data.path()).unwrap(), "giro", "savings").await;
-    let (db, brokers) = served_from(data, 2).await;
+    let (db, brokers) = start_cluster_with(data, 2).await;
     let at_each = brokers.iter().map(async |broker| {
         let db = Database::connect(&*broker.kafka).await.unwrap();
         transfer(&db, "giro", "savings").await;
@@ -80,8 +80,8 @@ async fn transactions_over_several_tables_go_on_when_a_node_has_become_one_of_th
 }
 
 #[tokio::test]
-async fn a_program_and_its_watch_go_on_at_the_next_leader() {
-    let (db, mut brokers) = served_from(tempfile::tempdir().unwrap(), 3).await;
+async fn client_and_watch_fail_over_to_new_leader() {
+    let (db, mut brokers) = start_cluster_with(tempfile::tempdir().unwrap(), 3).await;
     let users = db.collection::<User>();
     users.put(&user("ana", 1)).await.unwrap();
     let mut watch = users.watch().with_current();
@@ -104,49 +104,49 @@ async fn a_program_and_its_watch_go_on_at_the_next_leader() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let described = brokers[0].json(&["topic", "describe", "users"]);
-    // An election may be under way: then any of them is killed.
+    // During an election there is no leader, so kill any broker.
     let leader = described[0]["partitions"][0]["leader"].as_u64().unwrap_or(1);
     drop(brokers.remove(leader as usize - 1));
-    // Who cannot tell whether it was written says so.
+    // A write with an unknown outcome returns an error, so retry until the row exists.
     while users.get("bo").await.unwrap().is_none() {
         _ = users.put(&user("bo", 1)).await;
     }
     assert_eq!(told(&mut watch, 1).await, ["bo 1"]);
 }
 
-run_all! { crate::remote_cluster::served();
+run_all! { crate::remote_cluster::start_cluster();
     bytes {
-        rows_are_written_under_conditions,
-        a_counter_that_many_threads_count_loses_nothing,
-        rows_end_when_they_are_to,
+        writes_check_their_preconditions,
+        concurrent_increments_are_not_lost,
+        rows_expire_after_their_ttl,
     }
     cached {
-        a_cache_follows_its_table,
+        writes_invalidate_cached_rows,
     }
     endings {
-        rows_are_summed_up_whole_and_in_groups,
-        rows_come_with_those_that_belong_to_them,
-        some_fields_are_read_or_some_rows,
+        aggregates_all_rows_and_groups,
+        joins_return_related_rows,
+        selects_fields_and_samples_rows,
     }
     indexes {
-        indexes_and_settings_belong_to_the_topic,
-        an_index_finds_what_a_search_of_all_rows_finds,
+        lists_drops_and_alters_indexes,
+        index_lookup_matches_full_scan,
     }
     queries {
-        pages_follow_each_other,
+        pagination_and_streaming_return_every_row_once,
     }
     rows {
         rows_are_written_and_read_by_their_key,
     }
     transactions {
-        a_transaction_happens_at_once_or_not_at_all,
-        what_a_search_has_found_holds_when_it_is_written,
+        transactions_are_atomic,
+        query_results_are_validated_at_commit,
     }
     types {
         older_rows_are_converted_when_read_and_upgraded_once,
     }
     watch {
-        a_row_that_leaves_a_query_is_told_as_deleted,
-        a_watcher_is_told_of_every_change_and_goes_on_where_it_was,
+        row_that_stops_matching_is_reported_as_deleted,
+        watch_delivers_every_change_and_resumes_from_cursor,
     }
 }

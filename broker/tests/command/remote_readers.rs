@@ -13,13 +13,13 @@ use storage::record_batch::BatchBuilder;
 use tempfile::{TempDir, tempdir};
 
 use crate::starter::Weir;
-use crate::tables::ask;
+use crate::tables::http;
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines,
 };
 
 /// A broker whose topic `events` has 300 lines, all but the last 50 only in the store.
-fn with_events() -> (Weir, TempDir) {
+fn start_with_events() -> (Weir, TempDir) {
     let store = tempdir().unwrap();
     let weir = open_tiered(tempdir().unwrap(), store.path(), &[]);
     create_tiered(&weir, "events", &[]);
@@ -32,7 +32,7 @@ fn run(weir: &Weir, line: &str) -> String {
     weir.ok(&Vec::from_iter(line.split(' ')), "")
 }
 
-fn stopped(mut weir: Weir) -> TempDir {
+fn stop_cleanly(mut weir: Weir) -> TempDir {
     assert_eq!(weir.stop(), Some(0));
     std::mem::replace(&mut weir.data, tempdir().unwrap())
 }
@@ -75,9 +75,9 @@ fn delete_before(weir: &Weir, offset: i64) {
 }
 
 /// The log start and end offsets of `events`, if it exists.
-fn bounds(weir: &Weir) -> Option<(i64, i64)> {
+fn offset_range(weir: &Weir) -> Option<(i64, i64)> {
     let described: Value =
-        serde_json::from_str(&weir.say(&["topic", "describe", "events", "--output", "json"]).out).ok()?;
+        serde_json::from_str(&weir.cli(&["topic", "describe", "events", "--output", "json"]).out).ok()?;
     let partition = &described[0]["partitions"][0];
     partition["earliest"].as_i64().zip(partition["latest"].as_i64())
 }
@@ -92,18 +92,18 @@ fn console_records(weir: &Weir, query: &str) -> Value {
 
 #[test]
 fn tools_read_both_tiers_or_fail_with_a_hint() {
-    let ((weir, store), out) = (with_events(), tempdir().unwrap());
+    let ((weir, store), out) = (start_with_events(), tempdir().unwrap());
     let file = out.path().join("events.jsonl");
     let export = ["kv", "export", "events", file.to_str().unwrap(), "--timeout", "5"];
     without_a_segment(store.path(), || {
-        let said = weir.say(&["consume", "events", "--exit", "--timeout", "5"]);
+        let said = weir.cli(&["consume", "events", "--exit", "--timeout", "5"]);
         assert_eq!((said.code, said.out), (Some(1), lines(0..50)));
         assert!(
             said.err.contains("cannot read offset 50") && said.err.contains("remote store"),
             "{}",
             said.err
         );
-        let said = weir.say(&export);
+        let said = weir.cli(&export);
         assert!(
             said.code == Some(1) && said.err.contains("remote store") && !file.exists(),
             "{}",
@@ -168,28 +168,28 @@ fn a_view_is_built_from_both_tiers_and_pauses_while_the_store_fails() {
             "{view}"
         );
     });
-    // Its position is inside the remote log, in an earlier leader epoch.
-    let weir = open_tiered(stopped(weir), store.path(), &[]);
+    // After the restart, the view's position is in the remote log, in an earlier leader epoch.
+    let weir = open_tiered(stop_cleanly(weir), store.path(), &[]);
     run(&weir, "view wait totals --max-wait 2m");
-    let row = ask(&weir, "GET /kv/totals/a", &[], "").json();
+    let row = http(&weir, "GET /kv/totals/a", &[], "").json();
     assert_eq!(row, json!({"shop": "a", "count": 300, "sum_cents": 44_850}));
 }
 
 #[test]
 fn a_link_copies_both_tiers_and_each_cluster_tiers_by_its_own_settings() {
-    let ((source, source_store), store) = (with_events(), tempdir().unwrap());
+    let ((source, source_store), store) = (start_with_events(), tempdir().unwrap());
     let copy = open_tiered(tempdir().unwrap(), store.path(), &[]);
-    let problem = |copy: &Weir| copy.say(&["link", "status", "dr"]).out;
+    let problem = |copy: &Weir| copy.cli(&["link", "status", "dr"]).out;
     without_a_segment(source_store.path(), || {
         run(
             &copy,
             &format!("link create dr --bootstrap {} --topics events", source.kafka),
         );
         eventually("the link reports the store", || {
-            problem(&copy).contains("remote store") && bounds(&copy) == Some((0, 50))
+            problem(&copy).contains("remote store") && offset_range(&copy) == Some((0, 50))
         });
     });
-    eventually("the mirror has caught up", || bounds(&copy) == Some((0, 300)));
+    eventually("the mirror has caught up", || offset_range(&copy) == Some((0, 300)));
     let setting = |copy: &Weir, name| copy.json(&["config", "get", name, "--topic", "events"])["value"].clone();
     assert_eq!(
         [
@@ -210,18 +210,20 @@ fn a_link_copies_both_tiers_and_each_cluster_tiers_by_its_own_settings() {
     delete_before(&source, 70);
     run(&source, "topic alter events --set segment.ms=86400000");
     eventually("the mirror follows", || {
-        bounds(&copy) == Some((70, 300)) && setting(&copy, "segment.ms") == "86400000"
+        offset_range(&copy) == Some((70, 300)) && setting(&copy, "segment.ms") == "86400000"
     });
     assert_eq!(setting(&copy, "remote.storage.enable"), "true");
 
-    let copy = open_tiered(stopped(copy), store.path(), &[]);
+    let copy = open_tiered(stop_cleanly(copy), store.path(), &[]);
     produce_lines(&source, "events", 300..310);
-    eventually("the mirror has caught up again", || bounds(&copy) == Some((70, 310)));
+    eventually("the mirror has caught up again", || {
+        offset_range(&copy) == Some((70, 310))
+    });
     assert_eq!(consume_all(&copy, "events"), lines(70..310));
 }
 
 #[test]
-fn a_topic_that_is_only_remote_is_compared_before_a_link_takes_it_over() {
+fn link_takeover_detects_divergence_in_remote_only_topic() {
     let (source, store) = (Weir::start(), tempdir().unwrap());
     let copy = open_tiered(tempdir().unwrap(), store.path(), &[]);
     run(&source, "topic create events -p 1");
@@ -239,15 +241,15 @@ fn a_topic_that_is_only_remote_is_compared_before_a_link_takes_it_over() {
         ),
     );
     eventually("the link has stopped", || {
-        copy.say(&["link", "status", "dr"]).out.contains("diverges")
+        copy.cli(&["link", "status", "dr"]).out.contains("diverges")
     });
     assert_eq!(consume_all(&copy, "events"), lines(100..110));
 }
 
 #[test]
 fn a_directory_that_is_opened_without_its_store_loses_nothing() {
-    let (weir, store) = with_events();
-    let data = stopped(weir);
+    let (weir, store) = start_with_events();
+    let data = stop_cleanly(weir);
     let database = weir::Weir::open(data.path()).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
@@ -257,9 +259,9 @@ fn a_directory_that_is_opened_without_its_store_loses_nothing() {
     drop(database);
 
     let weir = Weir::open(data, &["--set", "log.retention.check.interval.ms=100"]);
-    assert_eq!(bounds(&weir), Some((0, 300)));
+    assert_eq!(offset_range(&weir), Some((0, 300)));
     produce_lines(&weir, "events", 300..400);
-    let said = weir.say(&["consume", "events", "--exit", "--timeout", "5"]);
+    let said = weir.cli(&["consume", "events", "--exit", "--timeout", "5"]);
     assert!(
         said.code == Some(1) && said.out.is_empty() && said.err.contains("remote store"),
         "{}",
@@ -267,6 +269,6 @@ fn a_directory_that_is_opened_without_its_store_loses_nothing() {
     );
     assert_eq!(run(&weir, "consume events --exit --offset 250"), lines(250..400));
 
-    let weir = open_tiered(stopped(weir), store.path(), &[]);
+    let weir = open_tiered(stop_cleanly(weir), store.path(), &[]);
     assert_eq!(consume_all(&weir, "events"), lines(0..400));
 }

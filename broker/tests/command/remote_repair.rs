@@ -8,13 +8,13 @@ use tempfile::{TempDir, tempdir};
 
 use crate::nodes::quorum::{Nodes, is_full_size};
 use crate::remote_restore::Transaction;
-use crate::starter::{Said, Weir, log, said, weir};
+use crate::starter::{CliOutput, Weir, captured, log, weir};
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines, tiering_options,
 };
 
-/// A broker whose store has the offsets below 150 in three segments, and whose disk has those from there to 200.
-fn tiered(more: &[&str]) -> (Weir, TempDir) {
+/// Starts a broker with offsets 0..150 in three remote segments, and 150..200 on its disk.
+fn start_with_events(more: &[&str]) -> (Weir, TempDir) {
     let store = tempdir().unwrap();
     let weir = open_tiered(tempdir().unwrap(), store.path(), more);
     create_tiered(&weir, "events", &[]);
@@ -23,14 +23,14 @@ fn tiered(more: &[&str]) -> (Weir, TempDir) {
     (weir, store)
 }
 
-fn stopped(mut weir: Weir) -> TempDir {
+fn stop_cleanly(mut weir: Weir) -> TempDir {
     assert_eq!(weir.stop(), Some(0));
     std::mem::replace(&mut weir.data, tempdir().unwrap())
 }
 
-/// Without a cluster.
-fn verify(store: &Path, more: &[&str]) -> Said {
-    said(
+/// Runs `weir remote verify` directly on the store, without a cluster.
+fn verify(store: &Path, more: &[&str]) -> CliOutput {
+    captured(
         weir()
             .args(["remote", "verify", "--store"])
             .arg(store)
@@ -45,15 +45,15 @@ fn remote_end(store: &Path) -> Value {
     report["partitions"][0]["remote_end"].clone()
 }
 
-fn flip(path: &Path) {
+fn flip_bit(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     bytes[200] ^= 1;
     fs::write(path, bytes).unwrap();
 }
 
 #[track_caller]
-fn assert_says(said: &Said, code: i32, text: &str) {
-    let Said { out, err, .. } = said;
+fn assert_output(said: &CliOutput, code: i32, text: &str) {
+    let CliOutput { out, err, .. } = said;
     assert!(
         said.code == Some(code) && (out.contains(text) || err.contains(text)),
         "{:?}: {out}{err}",
@@ -69,10 +69,10 @@ fn lost_and_corrupt_objects_of_an_encrypted_store_are_found_and_repaired() {
         ["--key-file", key.path().to_str().unwrap()],
         format!("weir.remote.key.file={}", key.path().display()),
     );
-    let (weir, store) = tiered(&["--set", &setting]);
+    let (weir, store) = start_with_events(&["--set", &setting]);
     let check = |more: &[&str]| verify(store.path(), &[&with_key, more].concat());
-    assert_says(&verify(store.path(), &[]), 2, "the store is encrypted");
-    assert_says(&check(&["other"]), 1, "the store has no topic other");
+    assert_output(&verify(store.path(), &[]), 2, "the store is encrypted");
+    assert_output(&check(&["other"]), 1, "the store has no topic other");
     let report = weir.json(&[&["remote", "verify", "events", "--deep"], &with_key[..]].concat());
     let found = &report["partitions"][0];
     assert_eq!(
@@ -83,24 +83,24 @@ fn lost_and_corrupt_objects_of_an_encrypted_store_are_found_and_repaired() {
 
     let segments = files_in(store.path(), ".segment");
     fs::remove_file(store.path().join("owner")).unwrap();
-    assert_says(&check(&[]), 1, "has no `owner` object");
-    assert_says(&weir.say(&["remote", "repair"]), 0, "store: repaired");
+    assert_output(&check(&[]), 1, "has no `owner` object");
+    assert_output(&weir.cli(&["remote", "repair"]), 0, "store: repaired");
     fs::remove_dir_all(segments[0].ancestors().nth(2).unwrap().join("manifest")).unwrap();
-    assert_says(&check(&[]), 1, "/0/manifest is missing");
-    assert_says(&weir.say(&["remote", "repair", "events-0"]), 0, "events-0: repaired");
-    assert_says(&check(&["--deep"]), 0, "no problems in 1 partition");
+    assert_output(&check(&[]), 1, "/0/manifest is missing");
+    assert_output(&weir.cli(&["remote", "repair", "events-0"]), 0, "events-0: repaired");
+    assert_output(&check(&["--deep"]), 0, "no problems in 1 partition");
 
-    // Only a read shows this, as it does an archived segment.
+    // A zeroed segment, like an archived one, is detected only by reading it.
     let intact = fs::read(&segments[2]).unwrap();
     fs::write(&segments[2], vec![0; intact.len()]).unwrap();
-    assert_says(&check(&[]), 1, "its index fails its checksum");
+    assert_output(&check(&[]), 1, "its index fails its checksum");
     fs::write(&segments[2], intact).unwrap();
 
-    flip(&segments[1]);
+    flip_bit(&segments[1]);
     assert_eq!(check(&[]).code, Some(0));
-    assert_says(&check(&["--deep"]), 1, "block 0 fails its checksum");
-    let refused = weir.say(&["remote", "repair", "events", "--deep"]);
-    assert_says(
+    assert_output(&check(&["--deep"]), 1, "block 0 fails its checksum");
+    let refused = weir.cli(&["remote", "repair", "events", "--deep"]);
+    assert_output(
         &refused,
         1,
         "would discard: offsets 0 to 99: the log will start at offset 100",
@@ -110,23 +110,23 @@ fn lost_and_corrupt_objects_of_an_encrypted_store_are_found_and_repaired() {
     assert_eq!(check(&["--deep"]).code, Some(0));
 }
 
-/// Damages the local log of a stopped broker and repairs it. Returns the restarted broker, and what the repair said.
-fn repaired(weir: Weir, store: &Path, damage: impl FnOnce(&[PathBuf])) -> (Weir, Said) {
-    let data = stopped(weir);
+/// Stops the broker, corrupts its local log and repairs it. Returns the restarted broker and the repair's output.
+fn corrupt_and_repair(weir: Weir, store: &Path, damage: impl FnOnce(&[PathBuf])) -> (Weir, CliOutput) {
+    let data = stop_cleanly(weir);
     assert_eq!(log(&["verify"], data.path()).code, Some(0));
     damage(&files_in(&data.path().join("events-0"), ".log"));
     let repair = log(&["repair", "--accept-loss"], data.path());
-    assert_says(&log(&["verify"], data.path()), 0, "");
+    assert_output(&log(&["verify"], data.path()), 0, "");
     (open_tiered(data, store, &[]), repair)
 }
 
 #[test]
 fn a_repair_of_the_whole_local_log_keeps_the_remote_log_and_its_offsets() {
-    let (weir, store) = tiered(&[]);
-    let (weir, repair) = repaired(weir, store.path(), |files| {
+    let (weir, store) = start_with_events(&[]);
+    let (weir, repair) = corrupt_and_repair(weir, store.path(), |files| {
         fs::remove_dir_all(files[0].parent().unwrap()).unwrap()
     });
-    assert_says(
+    assert_output(
         &repair,
         0,
         "offsets 150 to 199 are lost; the remote store has the records before them",
@@ -152,26 +152,26 @@ fn a_repair_loses_only_the_local_segments_that_are_not_uploaded() {
         "",
     );
     produce_lines(&weir, "events", 200..300);
-    let (weir, repair) = repaired(weir, store.path(), |files| flip(&files[1]));
-    assert_says(&repair, 0, "the local log now begins at offset 100");
+    let (weir, repair) = corrupt_and_repair(weir, store.path(), |files| flip_bit(&files[1]));
+    assert_output(&repair, 0, "the local log now begins at offset 100");
     assert_eq!(consume_all(&weir, "events"), lines(0..300));
 
-    let (weir, repair) = repaired(weir, store.path(), |files| {
+    let (weir, repair) = corrupt_and_repair(weir, store.path(), |files| {
         files[..2].iter().for_each(|it| fs::remove_file(it).unwrap())
     });
-    assert_says(&repair, 0, "offsets 150 to 199 are lost");
+    assert_output(&repair, 0, "offsets 150 to 199 are lost");
     assert_eq!(consume_all(&weir, "events"), lines(0..150) + &lines(200..300));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_discarded_abort_marker_hides_no_later_transaction() {
-    let (weir, store) = tiered(&["--set", "transaction.state.log.num.partitions=1"]);
+    let (weir, store) = start_with_events(&["--set", "transaction.state.log.num.partitions=1"]);
     let aborted = Transaction::begin(&weir, "same", &["events"]).await;
     produce_lines(&weir, "events", 200..250);
     aborted.end(false).await;
     await_tiered(&weir, "events");
-    let (weir, repair) = repaired(weir, store.path(), |files| flip(&files[0]));
-    assert_says(&repair, 0, "weir transaction find-hanging");
+    let (weir, repair) = corrupt_and_repair(weir, store.path(), |files| flip_bit(&files[0]));
+    assert_output(&repair, 0, "weir transaction find-hanging");
     let committed = || consume_all(&weir, "events");
     assert_eq!(committed(), lines(0..200));
 
@@ -185,17 +185,17 @@ async fn a_discarded_abort_marker_hides_no_later_transaction() {
 
 #[test]
 fn a_tiered_partition_is_dumped_encrypted_and_decrypted() {
-    let (weir, store) = tiered(&[]);
-    let (data, key) = (stopped(weir), tempfile::NamedTempFile::new().unwrap());
+    let (weir, store) = start_with_events(&[]);
+    let (data, key) = (stop_cleanly(weir), tempfile::NamedTempFile::new().unwrap());
     fs::write(key.path(), "07".repeat(32)).unwrap();
     for path in [data.path().join("events-0"), data.path().join("journal")]
         .iter()
         .filter(|it| it.exists())
     {
-        assert_says(&log(&["dump"], path), 0, "");
+        assert_output(&log(&["dump"], path), 0, "");
     }
     for command in ["encrypt", "verify", "decrypt"] {
-        assert_says(
+        assert_output(
             &log(&[command, "--key-file", key.path().to_str().unwrap()], data.path()),
             0,
             "",
@@ -208,7 +208,7 @@ fn a_tiered_partition_is_dumped_encrypted_and_decrypted() {
 }
 
 #[test]
-fn a_survivor_that_has_missed_uploads_continues_at_the_remote_end() {
+fn unclean_recovery_of_lagging_replica_resumes_at_remote_end() {
     if !is_full_size() {
         return;
     }
@@ -226,7 +226,7 @@ fn a_survivor_that_has_missed_uploads_continues_at_the_remote_end() {
     nodes.await_ready();
     nodes.await_voters(1, &[1, 2, 3]);
     let tiered = ["-c", "remote.storage.enable=true", "-c", "internal.segment.bytes=8192"];
-    nodes.insist(
+    nodes.retry(
         1,
         &[
             &["topic", "create", "events", "-p", "1", "--replication-factor", "3"],
@@ -234,7 +234,7 @@ fn a_survivor_that_has_missed_uploads_continues_at_the_remote_end() {
         ]
         .concat(),
     );
-    nodes.insist(
+    nodes.retry(
         1,
         &[
             &["kv", "create", "rows", "-p", "1", "--replication-factor", "3"],
@@ -248,12 +248,12 @@ fn a_survivor_that_has_missed_uploads_continues_at_the_remote_end() {
         fs::write(&input, lines(50 * number..50 * (number + 1))).unwrap();
         let mut produce = weir();
         produce.args(["produce", "events", "-b", &nodes.client_address(id)]);
-        assert_says(
-            &said(produce.stdin(fs::File::open(input).unwrap()).output().unwrap()),
+        assert_output(
+            &captured(produce.stdin(fs::File::open(input).unwrap()).output().unwrap()),
             0,
             "",
         );
-        nodes.insist(id, &["kv", "put", "rows", &number.to_string(), &value]);
+        nodes.retry(id, &["kv", "put", "rows", &number.to_string(), &value]);
     };
     write(&nodes, 3, 0);
     nodes.kill(3);
@@ -266,8 +266,8 @@ fn a_survivor_that_has_missed_uploads_continues_at_the_remote_end() {
 
     let mut recover = weir();
     recover.args(["cluster", "recover", "--accept-loss", "--data-dir"]);
-    assert_says(
-        &said(recover.arg(nodes.data_dir(3)).output().unwrap()),
+    assert_output(
+        &captured(recover.arg(nodes.data_dir(3)).output().unwrap()),
         0,
         "--confirm-recovery",
     );
@@ -283,31 +283,31 @@ fn a_survivor_that_has_missed_uploads_continues_at_the_remote_end() {
         .iter()
         .find(|it| it["topic"] == "events");
     assert_eq!(events.unwrap()["survivor"]["end"], 150, "{report}");
-    assert_eq!(nodes.insist(3, &["consume", "events", "--exit"]), lines(0..150));
-    assert_eq!(nodes.insist(3, &["kv", "get", "rows", "2"]).trim(), value);
-    assert_says(
-        &nodes.say(3, &["remote", "repair"]),
+    assert_eq!(nodes.retry(3, &["consume", "events", "--exit"]), lines(0..150));
+    assert_eq!(nodes.retry(3, &["kv", "get", "rows", "2"]).trim(), value);
+    assert_output(
+        &nodes.cli(3, &["remote", "repair"]),
         1,
         "the cluster metadata was recovered",
     );
-    assert_says(
-        &nodes.say(3, &["remote", "repair", "events", "--confirm-recovery"]),
+    assert_output(
+        &nodes.cli(3, &["remote", "repair", "events", "--confirm-recovery"]),
         0,
         "events-0: nothing to repair",
     );
 
     for id in 1..=2 {
         fs::remove_dir_all(nodes.data_dir(id)).unwrap();
-        nodes.insist(3, &["cluster", "replace", &id.to_string(), "--yes"]);
+        nodes.retry(3, &["cluster", "replace", &id.to_string(), "--yes"]);
         nodes.start(id);
     }
     nodes.wait_for("the new replicas", || {
         (nodes.json(3, &["cluster", "status"])["lacking"] == json!([])).then_some(())
     });
     (3..5).for_each(|number| write(&nodes, 1, number));
-    assert_eq!(nodes.insist(2, &["consume", "events", "--exit"]), lines(0..250));
-    assert_says(
-        &nodes.say(1, &["remote", "verify", "--deep"]),
+    assert_eq!(nodes.retry(2, &["consume", "events", "--exit"]), lines(0..250));
+    assert_output(
+        &nodes.cli(1, &["remote", "verify", "--deep"]),
         0,
         "no problems in 2 partitions",
     );

@@ -19,8 +19,8 @@ use storage::record_batch::BatchBuilder;
 use tempfile::{TempDir, tempdir};
 
 use crate::nodes::quorum::Nodes;
-use crate::starter::{Said, Weir, said, weir};
-use crate::tables::ask;
+use crate::starter::{CliOutput, Weir, captured, weir};
+use crate::tables::http;
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines, tiering_options,
 };
@@ -31,11 +31,11 @@ fn run(weir: &Weir, line: &str) -> String {
     weir.ok(&Vec::from_iter(line.split(' ')), "")
 }
 
-fn restore_into(data: &Path, store: &Path, more: &[&str]) -> Said {
+fn restore_into(data: &Path, store: &Path, more: &[&str]) -> CliOutput {
     let mut command = weir();
     command.args(["restore", "--from-remote"]).arg(store);
     command.args(["--output=json", "--data-dir"]).arg(data).args(more);
-    said(command.output().unwrap())
+    captured(command.output().unwrap())
 }
 
 fn restore(store: &Path, more: &[&str]) -> (TempDir, Value) {
@@ -55,7 +55,7 @@ fn await_restorable(store: &Path, more: &[&str], wanted: &[(&str, Value)]) {
     });
 }
 
-/// A restore that has to fail without changing anything.
+/// Asserts that a restore fails and changes nothing.
 #[track_caller]
 fn assert_refused(store: &Path, more: &[&str], reason: &str) {
     let (data, owner) = (tempdir().unwrap(), fs::read(store.join("owner")).ok());
@@ -79,7 +79,7 @@ fn registry(weir: &Weir, request: &str, body: &str) -> String {
     std::io::read_to_string(stream).unwrap()
 }
 
-/// A transaction with one record in each of some topics.
+/// An open Kafka transaction with one record in each given topic.
 pub(crate) struct Transaction(Arc<Cluster>, EndTxnRequest);
 
 impl Transaction {
@@ -150,7 +150,7 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     produce_lines(&old, "events", 0..300);
     run(&old, &format!("kv create users -p 1 -c {TIERED} -c segment.ms=1"));
     for (key, row) in [("ana", r#"{"n":1}"#), ("bo", r#"{"n":2}"#), ("ana", r#"{"n":3}"#)] {
-        assert!(ask(&old, &format!("PUT /kv/users/{key}"), &[], row).status < 300);
+        assert!(http(&old, &format!("PUT /kv/users/{key}"), &[], row).status < 300);
     }
     run(&old, "view create copy --from users -p 1");
     run(&old, "topic create local -p 1");
@@ -159,7 +159,7 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     run(&old, "group reset ahead --topic events --to-offset 300 --execute");
     let schema = r#"{"schema":"\"long\""}"#;
     assert!(registry(&old, "POST /subjects/s/versions", schema).contains(r#""id":1"#));
-    // The state is read in this order, so it has the schema if it has what follows.
+    // A saved state that includes this group also includes the schema, because of the order in which it is collected.
     run(&old, "group reset last --topic events --to-offset 1 --execute");
     let wanted = [
         ("/tiered_topics/0/end_offsets", json!([250])),
@@ -186,7 +186,7 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     assert!(downloaded.iter().all(|it| it.metadata().unwrap().len() == 0));
 
     let (objects, log) = (files_in(store, ""), tempfile::NamedTempFile::new().unwrap());
-    let old = Weir::start_as(old, |command| {
+    let old = Weir::start_with(old, |command| {
         command.args(tiering_options(store)).stderr(log.reopen().unwrap());
     });
     produce_lines(&old, "events", 1_000..1_100);
@@ -201,9 +201,9 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     let new = open_tiered(data, store, &[]);
     assert_eq!(consume_all(&new, "events"), lines(0..250));
     assert_eq!(consume_all(&new, "local"), "");
-    assert_eq!(ask(&new, "GET /kv/users/ana", &[], "").json(), json!({"n": 3}));
+    assert_eq!(http(&new, "GET /kv/users/ana", &[], "").json(), json!({"n": 3}));
     run(&new, "view wait copy --max-wait 2m");
-    assert_eq!(ask(&new, "GET /kv/copy/bo", &[], "").json(), json!({"n": 2}));
+    assert_eq!(http(&new, "GET /kv/copy/bo", &[], "").json(), json!({"n": 2}));
     assert!(registry(&new, "GET /schemas/ids/1", "").contains("long"));
     for (group, offset) in [("behind", 7), ("ahead", 250)] {
         assert_eq!(
@@ -216,7 +216,7 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
 
     assert!(run(&new, "remote verify --deep").contains("no problems"));
 
-    // It goes on uploading, and can be restored in turn.
+    // The restored broker resumes uploading, and can itself be restored.
     produce_lines(&new, "events", 250..400);
     run(&new, "group delete last --yes");
     await_restorable(
@@ -228,11 +228,11 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     let newer = open_tiered(restore(store, &[]).0, store, &[]);
     assert_ne!(fs::read(store.join("owner")).unwrap(), new_owner);
     assert_eq!(consume_all(&newer, "events"), lines(0..350));
-    assert_eq!(ask(&newer, "GET /kv/users/bo", &[], "").json(), json!({"n": 2}));
+    assert_eq!(http(&newer, "GET /kv/users/bo", &[], "").json(), json!({"n": 2}));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_whose_markers_were_lost_end_as_they_did_in_an_encrypted_store() {
+async fn restore_from_encrypted_store_keeps_transaction_outcomes_without_markers() {
     let (store, files) = (tempdir().unwrap(), tempdir().unwrap());
     let store = store.path();
     let key_file = |name: &str, byte: &str| {
@@ -292,13 +292,13 @@ async fn transactions_whose_markers_were_lost_end_as_they_did_in_an_encrypted_st
         );
     }
     let statuses = ["early", "aborted", "committed", "kept", "lost"]
-        .map(|key| ask(&new, &format!("GET /kv/rows/{key}"), &[], "").status);
+        .map(|key| http(&new, &format!("GET /kv/rows/{key}"), &[], "").status);
     assert_eq!(statuses, [404, 404, 200, 200, 404]);
     assert!(run(&new, "user list").contains("alice"));
 }
 
 #[test]
-fn damage_is_refused_and_the_logs_correct_an_old_state() {
+fn restore_rejects_corruption_and_reconciles_stale_state_with_logs() {
     let (store, aside) = (tempdir().unwrap(), tempdir().unwrap());
     let store = store.path();
     assert_refused(store, &[], "no `owner` object");
@@ -360,7 +360,7 @@ fn damage_is_refused_and_the_logs_correct_an_old_state() {
     await_restorable(store, &["--topic", "purged"], &[("/topics", json!(1))]);
     fs::write(&manifest, bytes).unwrap();
 
-    // As a purge leaves it that was interrupted.
+    // Simulate an interrupted topic purge.
     fs::write(folders[1].join("deleted"), "").unwrap();
     fs::remove_dir_all(folders[1].join("0/data")).unwrap();
     let (data, report) = restore(store, &[]);
@@ -385,7 +385,7 @@ fn a_cluster_with_a_dedicated_controller_is_restored_node_by_node() {
         let mut settings = tiering_options(store);
         settings.retain(|it| it != "--set");
         settings.extend([nodes.voters(&[1]), "offsets.topic.num.partitions=2".to_owned()]);
-        // The brokers' default is saved, not this one.
+        // The saved state must have the brokers' default, not the controller's.
         settings.extend((id == 1).then(|| "log.retention.ms=1000".to_owned()));
         let settings = Vec::from_iter(settings.iter().map(String::as_str));
         nodes.add(id, if id == 1 { "controller" } else { "broker" }, &settings);
@@ -395,17 +395,17 @@ fn a_cluster_with_a_dedicated_controller_is_restored_node_by_node() {
         fs::write(&input, value).unwrap();
         let mut command = weir();
         command.args(["produce", "t", "--partition", partition, "-b", &nodes.client_address(2)]);
-        let said = said(command.stdin(fs::File::open(input).unwrap()).output().unwrap());
+        let said = captured(command.stdin(fs::File::open(input).unwrap()).output().unwrap());
         assert_eq!(said.code, Some(0), "{}", said.err);
     };
     let mut old = Nodes::new(241);
     (1..=3).for_each(|id| start(&mut old, id));
     old.await_ready();
     let create = format!("topic create t -p 2 -r 2 --if-not-exists -c {TIERED} -c segment.ms=1");
-    old.insist(2, &Vec::from_iter(create.split(' ')));
+    old.retry(2, &Vec::from_iter(create.split(' ')));
     produce(&old, "0", "a\n");
     produce(&old, "1", "b\n");
-    old.insist(2, &["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"]);
+    old.retry(2, &["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"]);
     await_restorable(
         store,
         &[],
@@ -434,8 +434,8 @@ fn a_cluster_with_a_dedicated_controller_is_restored_node_by_node() {
     });
     produce(&new, "0", "c\n");
     await_restorable(store, &[], &[("/tiered_topics/0/end_offsets", json!([2, 1]))]);
-    assert_eq!(new.insist(3, &["consume", "t", "--group", "g", "-e"]), "c\n");
-    let read = new.insist(3, &["consume", "t", "-e", "-f", "%p %o %s\\n"]);
+    assert_eq!(new.retry(3, &["consume", "t", "--group", "g", "-e"]), "c\n");
+    let read = new.retry(3, &["consume", "t", "-e", "-f", "%p %o %s\\n"]);
     let mut read: Vec<_> = read.lines().collect();
     read.sort_unstable();
     assert_eq!(read, ["0 0 a", "0 1 c", "1 0 b"]);
@@ -452,7 +452,7 @@ fn a_backup_of_a_tiered_topic_is_a_full_copy_or_fails() {
     await_tiered(&old, "events");
     let data = files_in(&path("store"), ".segment")[0].parent().unwrap().to_owned();
     fs::rename(&data, path("away")).unwrap();
-    let failed = old.say(&["backup", &backups, "--timeout", "3"]);
+    let failed = old.cli(&["backup", &backups, "--timeout", "3"]);
     assert!(
         failed.code == Some(1) && failed.err.contains("check its remote store"),
         "{}",
@@ -466,7 +466,7 @@ fn a_backup_of_a_tiered_topic_is_a_full_copy_or_fails() {
     fs::remove_dir_all(path("store")).unwrap();
 
     let data = tempdir().unwrap();
-    let restored = said(
+    let restored = captured(
         weir()
             .args(["restore", &backups, "--data-dir"])
             .arg(data.path())

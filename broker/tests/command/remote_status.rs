@@ -6,11 +6,11 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::starter::{Said, Weir};
+use crate::starter::{CliOutput, Weir};
 use crate::tiered::{await_tiered, create_tiered, eventually, files_in, open_tiered, produce_lines, tiering_options};
 
 /// A broker whose topic `events` has 250 records only in the store, and 50 only on its disk.
-fn filled(folder: &Path, more: &[&str]) -> (Weir, PathBuf) {
+fn start_with_events(folder: &Path, more: &[&str]) -> (Weir, PathBuf) {
     let store = folder.join("store");
     let weir = open_tiered(tempfile::tempdir().unwrap(), &store, more);
     create_tiered(&weir, "events", &[]);
@@ -19,11 +19,11 @@ fn filled(folder: &Path, more: &[&str]) -> (Weir, PathBuf) {
     (weir, store)
 }
 
-fn run(weir: &Weir, command: &str) -> Said {
-    weir.say(&Vec::from_iter(command.split(' ')))
+fn run(weir: &Weir, command: &str) -> CliOutput {
+    weir.cli(&Vec::from_iter(command.split(' ')))
 }
 
-fn partition(weir: &Weir) -> Value {
+fn partition_status(weir: &Weir) -> Value {
     weir.json(&["remote", "status", "events"])["topics"][0]["partitions"][0].take()
 }
 
@@ -35,7 +35,7 @@ fn findings(weir: &Weir) -> Vec<Value> {
     remote.cloned().collect()
 }
 
-/// Waits until this is the only such finding.
+/// Waits until the only health finding about tiered storage has this `kind`.
 #[track_caller]
 fn await_finding(weir: &Weir, kind: &str) -> Value {
     let mut found = Vec::new();
@@ -67,7 +67,7 @@ fn console(weir: &Weir, what: &str) -> Value {
 }
 
 /// Stops the broker and returns its data directory.
-fn stopped(mut weir: Weir) -> tempfile::TempDir {
+fn stop_cleanly(mut weir: Weir) -> tempfile::TempDir {
     assert_eq!(weir.stop(), Some(0));
     std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap())
 }
@@ -75,11 +75,11 @@ fn stopped(mut weir: Weir) -> tempfile::TempDir {
 #[test]
 fn commands_metrics_and_the_console_show_both_tiers() {
     let folder = tempfile::tempdir().unwrap();
-    let (weir, store) = filled(folder.path(), &[]);
+    let (weir, store) = start_with_events(folder.path(), &[]);
     weir.ok(&["topic", "create", "plain"], "");
     let size = |files: Vec<PathBuf>| files.iter().map(|it| it.metadata().unwrap().len()).sum::<u64>();
     let local = size(files_in(&weir.data.path().join("events-0"), ".log"));
-    let found = partition(&weir);
+    let found = partition_status(&weir);
     let remote = found["remote_bytes"].as_u64().unwrap();
     assert!((250 * 100..size(files_in(&store, ".segment"))).contains(&remote));
     let expected = json!({
@@ -97,7 +97,7 @@ fn commands_metrics_and_the_console_show_both_tiers() {
     let shown = run(&weir, "remote status --partitions").out;
     assert!(shown.contains("UPLOAD LAG") && shown.contains("REMOTE END"), "{shown}");
     for (topic, reason) in [("plain", "is not tiered"), ("evens", "did you mean events")] {
-        let said = weir.say(&["remote", "status", topic]);
+        let said = weir.cli(&["remote", "status", topic]);
         assert!(said.code == Some(1) && said.err.contains(reason), "{}", said.err);
     }
 
@@ -134,7 +134,7 @@ fn commands_metrics_and_the_console_show_both_tiers() {
     ] {
         assert_eq!(metric(&weir, series), value as f64, "{series}");
     }
-    // The owner, the first manifest, five segments and a manifest for them.
+    // One PUT each for the `owner` object, the first manifest, five segments and their manifest.
     assert!(metric(&weir, r#"weir_remote_requests_total{operation="put"}"#) >= 8.0);
     weir.ok(&["consume", "events", "--exit"], "");
     assert!(metric(&weir, r#"weir_remote_transferred_bytes_total{operation="get"}"#) >= remote as f64);
@@ -161,7 +161,7 @@ fn commands_metrics_and_the_console_show_both_tiers() {
             said.err
         );
     }
-    assert_eq!(partition(&weir), expected);
+    assert_eq!(partition_status(&weir), expected);
     assert_eq!(
         run(&weir, "topic alter events --unset remote.storage.enable --yes").code,
         Some(0)
@@ -174,8 +174,8 @@ fn commands_metrics_and_the_console_show_both_tiers() {
 #[test]
 fn a_store_that_disappears_is_a_warning_until_it_is_back() {
     let folder = tempfile::tempdir().unwrap();
-    let (weir, store) = filled(folder.path(), &[]);
-    // A delete that is under way could fail in another way.
+    let (weir, store) = start_with_events(folder.path(), &[]);
+    // Wait for pending deletes, which could fail with a different error.
     eventually("one manifest is left", || {
         let all = files_in(&store, "");
         all.iter()
@@ -187,7 +187,7 @@ fn a_store_that_disappears_is_a_warning_until_it_is_back() {
     std::fs::rename(&store, &away).unwrap();
     produce_lines(&weir, "events", 300..400);
     eventually("uploads lag", || {
-        partition(&weir)["upload_lag_seconds"].as_u64() >= Some(1)
+        partition_status(&weir)["upload_lag_seconds"].as_u64() >= Some(1)
     });
     let finding = await_finding(&weir, "remote_store_unavailable");
     assert_eq!(finding["severity"], "warning");
@@ -198,7 +198,7 @@ fn a_store_that_disappears_is_a_warning_until_it_is_back() {
             .ends_with("(1 partition on broker 1)"),
         "{finding}"
     );
-    let found = partition(&weir);
+    let found = partition_status(&weir);
     assert_eq!(
         (&found["local_start_offset"], &found["remote_end_offset"]),
         (&json!(250), &json!(250))
@@ -213,23 +213,23 @@ fn a_store_that_disappears_is_a_warning_until_it_is_back() {
 
     std::fs::rename(&away, &store).unwrap();
     eventually("uploads have caught up", || {
-        partition(&weir)["remote_end_offset"] == 350
+        partition_status(&weir)["remote_end_offset"] == 350
     });
     eventually("the finding is gone", || findings(&weir).is_empty());
-    assert_eq!(partition(&weir)["upload_lag_bytes"], 0);
+    assert_eq!(partition_status(&weir)["upload_lag_bytes"], 0);
 }
 
 #[test]
-fn wrong_settings_and_lost_objects_are_problems() {
+fn health_reports_misconfigured_store_and_lost_objects() {
     let folder = tempfile::tempdir().unwrap();
-    let (weir, store) = filled(folder.path(), &[]);
+    let (weir, store) = start_with_events(folder.path(), &[]);
 
-    let weir = Weir::open(stopped(weir), &[]);
+    let weir = Weir::open(stop_cleanly(weir), &[]);
     assert_eq!(await_finding(&weir, "remote_not_configured")["broker"], 1);
     assert_eq!(metric(&weir, "weir_remote_partitions_failing"), 1.0);
 
     let empty = tempfile::tempdir().unwrap();
-    let weir = open_tiered(stopped(weir), empty.path(), &[]);
+    let weir = open_tiered(stop_cleanly(weir), empty.path(), &[]);
     let finding = await_finding(&weir, "remote_store_misconfigured");
     assert!(
         finding["detail"].as_str().unwrap().contains("no `owner` object"),
@@ -242,13 +242,13 @@ fn wrong_settings_and_lost_objects_are_problems() {
     let stranger = store.join(node::tiering::remote::topic_prefix(uuid::Uuid::from_u128(7)));
     std::fs::create_dir(&stranger).unwrap();
     std::fs::write(stranger.join("object"), "").unwrap();
-    let weir = open_tiered(stopped(weir), &store, &[]);
+    let weir = open_tiered(stop_cleanly(weir), &store, &[]);
     let finding = await_finding(&weir, "remote_unknown_topics");
     let name = stranger.file_name().unwrap().to_str().unwrap();
     assert!(finding["detail"].as_str().unwrap().ends_with(name), "{finding}");
     std::fs::remove_dir_all(stranger).unwrap();
 
-    let data = stopped(weir);
+    let data = stop_cleanly(weir);
     std::fs::remove_file(&files_in(&store, ".segment")[0]).unwrap();
     let weir = open_tiered(data, &store, &[]);
     let mut consumer = crate::starter::weir_with(&weir, &["consume", "events", "--exit"]);
@@ -262,7 +262,7 @@ fn wrong_settings_and_lost_objects_are_problems() {
     );
     assert_eq!(run(&weir, "cluster health").code, Some(1));
 
-    let data = stopped(weir);
+    let data = stop_cleanly(weir);
     let manifests = files_in(&store, "").into_iter();
     for manifest in manifests.filter(|it| it.parent().unwrap().ends_with("manifest")) {
         std::fs::remove_file(manifest).unwrap();
@@ -272,24 +272,24 @@ fn wrong_settings_and_lost_objects_are_problems() {
 }
 
 #[test]
-fn the_status_needs_describe_on_the_cluster_and_a_bundle_has_no_key() {
-    const PLANTED: &str = "hunter2";
+fn remote_status_requires_describe_acl_and_bundle_omits_key() {
+    const SECRET: &str = "hunter2";
     let (folder, key) = (tempfile::tempdir().unwrap(), "ab".repeat(32));
     let (log, bundle) = (folder.path().join("log"), folder.path().join("bundle.tar.gz"));
-    let weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    let weir = Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.args(tiering_options(&folder.path().join("store")));
         command.args([
             "--log",
             "debug",
             "--set",
-            &format!("weir.remote.key.command=echo {key} # {PLANTED}"),
+            &format!("weir.remote.key.command=echo {key} # {SECRET}"),
         ]);
         command.args([
             "--set",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ]);
         command.args(["--set", "allow.everyone.if.no.acl.found=true"]);
-        command.env("AWS_SECRET_ACCESS_KEY", PLANTED);
+        command.env("AWS_SECRET_ACCESS_KEY", SECRET);
         command.stderr(std::fs::File::create(&log).unwrap());
     });
     create_tiered(&weir, "events", &[]);
@@ -300,7 +300,7 @@ fn the_status_needs_describe_on_the_cluster_and_a_bundle_has_no_key() {
     archive.read_to_end(&mut all).unwrap();
     let all = String::from_utf8_lossy(&all);
     assert!(all.contains("remote.json") && all.contains("weir.remote.key.command"));
-    assert!(!all.contains(PLANTED) && !all.contains(&key));
+    assert!(!all.contains(SECRET) && !all.contains(&key));
 
     weir.ok(&["acl", "deny", "*", "describe", "cluster"], "");
     let said = run(&weir, "remote status");
@@ -313,7 +313,7 @@ fn the_status_needs_describe_on_the_cluster_and_a_bundle_has_no_key() {
 }
 
 #[test]
-fn any_node_reports_the_partitions_and_faults_of_all() {
+fn any_broker_reports_cluster_wide_remote_status() {
     let folder = tempfile::tempdir().unwrap();
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "a secret of three brokers").unwrap();

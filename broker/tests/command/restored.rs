@@ -1,18 +1,18 @@
-//! Positions that clients saved before a restore, and what the restored broker makes of them.
+//! How a restored broker treats cursors, revisions and offsets that clients saved before the restore.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 
 use tempfile::TempDir;
 
-use crate::starter::{Weir, said, weir, weir_with};
-use crate::tables::{ask, start};
+use crate::starter::{Weir, captured, weir, weir_with};
+use crate::tables::{http, start};
 
 fn path(dir: &TempDir, name: &str) -> String {
     dir.path().join(name).to_str().unwrap().to_owned()
 }
 
-/// A broker on what the backups have, and what the restore printed.
+/// Restores a backup and starts a broker on it. Also returns the restore's output.
 fn restore(backups: &str, more: &[&str]) -> (Weir, String) {
     let data = tempfile::tempdir().unwrap();
     let mut command = weir();
@@ -20,14 +20,14 @@ fn restore(backups: &str, more: &[&str]) -> (Weir, String) {
         .args(["restore", backups, "--data-dir"])
         .arg(data.path())
         .args(more);
-    let said = said(command.output().unwrap());
+    let said = captured(command.output().unwrap());
     assert_eq!(said.code, Some(0), "{}", said.err);
-    (Weir::start_as(data, |_| ()), said.out)
+    (Weir::start_with(data, |_| ()), said.out)
 }
 
 /// Writes a row; returns its revision.
 fn put(weir: &Weir, key: &str) -> String {
-    let written = ask(weir, &format!("PUT /kv/t/{key}"), &[], r#"{"n":1}"#);
+    let written = http(weir, &format!("PUT /kv/t/{key}"), &[], r#"{"n":1}"#);
     written.json()["revision"].as_str().unwrap().to_owned()
 }
 
@@ -48,13 +48,13 @@ fn cursor(weir: &Weir) -> String {
     events(weir, "", 1).remove(0).1
 }
 
-/// The first event after the one that tells where the watch begins.
+/// Returns the name of a watch's first event after its initial position event.
 fn first_change(weir: &Weir, query: &str) -> String {
     events(weir, query, 2).remove(1).0
 }
 
 fn confirm(weir: &Weir, cursor: &str) -> u16 {
-    ask(
+    http(
         weir,
         "POST /kv/t",
         &[],
@@ -75,7 +75,7 @@ fn cursors_and_revisions_in_lost_records_do_not_match_new_ones() {
     assert_eq!(confirm(&old, &kept_cursor), 200);
     old.ok(&["backup", &backups], "");
     let mut lost = (put(&old, "k"), cursor(&old));
-    // The second time, the same backup replaces what the first restore has become.
+    // The second iteration restores the same backup again, losing the first restored broker's writes.
     for _ in 0..2 {
         let (new, _) = restore(&backups, &[]);
         let revision = put(&new, "k");
@@ -83,7 +83,7 @@ fn cursors_and_revisions_in_lost_records_do_not_match_new_ones() {
         put(&new, "later");
         let replace = |key: &str, revision: &str| {
             let only_if = format!("If-Match: \"{revision}\"");
-            ask(&new, &format!("PUT /kv/t/{key}"), &[&only_if], "{}").status
+            http(&new, &format!("PUT /kv/t/{key}"), &[&only_if], "{}").status
         };
         assert_eq!((replace("k", &lost.0), replace("kept", &kept_revision)), (412, 200));
         for (from, expected) in [
@@ -98,7 +98,7 @@ fn cursors_and_revisions_in_lost_records_do_not_match_new_ones() {
         assert_eq!(confirm(&new, &new_cursor), 200);
         assert_eq!(first_change(&new, "&group=g"), "put");
         lost = (revision, new_cursor);
-        // Restores are told apart by the clock's seconds.
+        // Restores are distinguished by their timestamp in seconds.
         std::thread::sleep(std::time::Duration::from_secs(1));
     }
 }
@@ -107,8 +107,8 @@ fn cursors_and_revisions_in_lost_records_do_not_match_new_ones() {
 fn exports_continue_only_if_the_restored_log_has_all_that_they_read() {
     let dir = tempfile::tempdir().unwrap();
     let (backups, old) = (path(&dir, "backups"), start(&[]));
-    let iceberg = |weir: &Weir, name: &str| weir.say(&["iceberg", "append", "t", &path(&dir, name)]);
-    // The first line that it prints.
+    let iceberg = |weir: &Weir, name: &str| weir.cli(&["iceberg", "append", "t", &path(&dir, name)]);
+    // Starts `kv export --follow` and returns its first status line.
     let follow = |weir: &Weir, name: &str| {
         let database = format!("sqlite:{}.db", path(&dir, name));
         let mut command = weir_with(weir, &["kv", "export", "t", &database, "--follow"]);
@@ -169,7 +169,7 @@ fn topics_keep_the_defaults_of_the_old_broker() {
 }
 
 #[test]
-fn a_moment_is_restored_before_and_after_a_table_was_created_again() {
+fn point_in_time_restore_handles_recreated_table() {
     let dir = tempfile::tempdir().unwrap();
     let (backups, old) = (path(&dir, "backups"), start(&[]));
     let moment = || {
@@ -193,7 +193,7 @@ fn a_moment_is_restored_before_and_after_a_table_was_created_again() {
 }
 
 #[test]
-fn a_share_group_starts_where_it_stood_and_never_beyond_the_restored_end() {
+fn share_group_offsets_are_restored_within_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let few = [
         "--set=offsets.topic.num.partitions=3",
@@ -226,21 +226,21 @@ fn a_share_group_starts_where_it_stood_and_never_beyond_the_restored_end() {
 }
 
 #[test]
-fn an_old_revision_does_not_match_a_row_that_a_producer_wrote_to_the_next_table() {
+fn stale_revision_does_not_match_row_in_recreated_table() {
     let weir = start(&[]);
     let create = "topic create t --partitions 1 --config cleanup.policy=compact --config kv.enable=true";
     let mut revisions = Vec::new();
     for is_open in [false, false, true] {
         weir.ok(&Vec::from_iter(create.split(' ')), "");
         if is_open {
-            assert_eq!(ask(&weir, "GET /kv/t/k", &[], "").status, 404);
+            assert_eq!(http(&weir, "GET /kv/t/k", &[], "").status, 404);
         }
         weir.ok(&["produce", "t", "-K", "="], "k={}\n");
         for old in &revisions {
             let only_if = format!("If-Match: \"{old}\"");
-            assert_eq!(ask(&weir, "PUT /kv/t/k", &[&only_if], "{}").status, 412);
+            assert_eq!(http(&weir, "PUT /kv/t/k", &[&only_if], "{}").status, 412);
         }
-        let found = ask(&weir, "GET /kv/t", &[], "").json();
+        let found = http(&weir, "GET /kv/t", &[], "").json();
         revisions.push(found["rows"][0]["revision"].as_str().unwrap().to_owned());
         assert_eq!(weir.ok(&["consume", "t", "--exit"], ""), "{}\n");
         weir.ok(&["topic", "delete", "t", "--yes"], "");

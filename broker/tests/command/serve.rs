@@ -1,4 +1,4 @@
-//! The broker, started and stopped.
+//! Broker startup and shutdown.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
@@ -7,25 +7,25 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::starter::{Weir, ready_line, serve, weir, word};
+use crate::starter::{Weir, ready_field, ready_line, serve, weir};
 
 #[test]
-fn a_full_standard_error_hurts_nothing() {
+fn keeps_serving_when_stderr_is_full() {
     let full = File::options().write(true).open("/dev/full").unwrap();
-    let mut weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    let mut weir = Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.args(["--log", "debug"]).stderr(full);
     });
-    weir.serves();
-    // A refused request is logged.
+    weir.assert_serving();
+    // An invalid request makes the broker write a log line.
     let mut bad = weir.connect();
     bad.write_all(b"\0\0\0\x0a\x7f\x12\0\0\0\0\0\x07\xff\xff").unwrap();
     assert_eq!(bad.read(&mut [0; 1]).unwrap(), 0);
-    weir.serves();
+    weir.assert_serving();
     assert_eq!(weir.stop(), Some(0));
 }
 
 #[test]
-fn a_host_that_cannot_be_looked_up_is_named() {
+fn startup_error_names_unresolvable_host() {
     let data = tempfile::tempdir().unwrap();
     let mut command = serve(data.path());
     command.args(["--set", "max.connections.per.ip.overrides=no-such-host.invalid:1"]);
@@ -38,7 +38,7 @@ fn a_host_that_cannot_be_looked_up_is_named() {
 }
 
 #[test]
-fn a_new_node_does_not_found_a_cluster_of_its_own_by_mistake() {
+fn misconfigured_new_node_does_not_start_standalone() {
     let data = tempfile::tempdir().unwrap();
     let mut command = serve(data.path());
     command.args([
@@ -56,24 +56,23 @@ fn a_new_node_does_not_found_a_cluster_of_its_own_by_mistake() {
     assert_eq!(std::fs::read_dir(data.path()).unwrap().count(), 0);
 }
 
-/// Whether SIGTERM no longer just ends the process.
-fn catches_term(process: &Child) -> bool {
+fn has_sigterm_handler(process: &Child) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
     u64::from_str_radix(caught.trim(), 16).unwrap() & 1 << (Signal::TERM.as_raw() - 1) != 0
 }
 
 #[test]
-fn a_signal_ends_a_start_that_takes_long() {
+fn sigterm_aborts_slow_startup() {
     let data = tempfile::tempdir().unwrap();
-    // Nobody writes into it: to read it takes for ever.
+    // Reading this FIFO blocks forever, because it has no writer.
     let boot_id = data.path().join("boot-id");
     assert!(Command::new("mkfifo").arg(&boot_id).status().unwrap().success());
     let mut command = serve(data.path());
     let process = command.env("WEIR_BOOT_ID_FILE", &boot_id).stderr(Stdio::piped());
     let mut process = process.spawn().unwrap();
     let begin = Instant::now();
-    while !catches_term(&process) {
+    while !has_sigterm_handler(&process) {
         assert!(begin.elapsed() < Duration::from_secs(60) && process.try_wait().unwrap().is_none());
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -87,19 +86,19 @@ fn a_signal_ends_a_start_that_takes_long() {
 }
 
 #[test]
-fn a_stop_is_in_order_with_idle_connections_open() {
+fn shuts_down_cleanly_with_idle_connections() {
     let mut weir = Weir::start();
     let mut idle = weir.connect();
-    weir.serves();
+    weir.assert_serving();
     assert_eq!(weir.stop(), Some(0));
     assert_eq!(idle.read(&mut [0; 1]).unwrap_or(0), 0);
 }
 
 #[test]
-fn each_listener_tells_its_own_address() {
+fn each_listener_advertises_its_own_address() {
     let data = tempfile::tempdir().unwrap();
     let dir = data.path().to_owned();
-    let weir = Weir::start_as(data, |command| {
+    let weir = Weir::start_with(data, |command| {
         *command = weir();
         command
             .args(["serve", "--admin-listen", "127.0.0.1:0", "--data-dir"])
@@ -112,7 +111,7 @@ fn each_listener_tells_its_own_address() {
             command.args(["--set", setting]);
         }
     });
-    let listeners = word(&weir.ready, "listeners=");
+    let listeners = ready_field(&weir.ready, "listeners=");
     let listeners: Vec<_> = listeners.split(',').map(|it| it.split_once("://").unwrap()).collect();
     assert_eq!(listeners.len(), 2);
     for ((name, address), (wanted, port)) in listeners.into_iter().zip([("INSIDE", 1), ("OUTSIDE", 2)]) {
@@ -122,7 +121,7 @@ fn each_listener_tells_its_own_address() {
     }
 }
 
-/// Starts a broker that keeps nothing, in `dir`.
+/// Starts a broker with `--ephemeral` in `dir`.
 fn ephemeral(dir: &std::path::Path) -> (Child, BufReader<ChildStdout>) {
     let mut command = weir();
     command.args(["serve", "--stop-with-stdin"]);
@@ -135,7 +134,7 @@ fn ephemeral(dir: &std::path::Path) -> (Child, BufReader<ChildStdout>) {
 }
 
 #[test]
-fn ephemeral_data_goes_however_the_broker_ends() {
+fn ephemeral_data_is_removed_on_sigterm_eof_and_kill() {
     let ends: [fn(&mut Child) -> bool; 3] = [
         |process| {
             kill_process(Pid::from_child(process), Signal::TERM).unwrap();
@@ -154,7 +153,7 @@ fn ephemeral_data_goes_however_the_broker_ends() {
         let dir = tempfile::tempdir().unwrap();
         let (mut process, _output) = ephemeral(dir.path());
         assert!(end(&mut process), "{number}");
-        // Of a killed one, another process removes it.
+        // After a kill, the cleanup process removes the directory asynchronously.
         let deadline = Instant::now() + Duration::from_secs(20);
         while std::fs::read_dir(dir.path()).unwrap().count() > 0 {
             assert!(Instant::now() < deadline, "{number}: it is still there");
@@ -164,7 +163,7 @@ fn ephemeral_data_goes_however_the_broker_ends() {
 }
 
 #[test]
-fn data_cannot_both_stay_and_go() {
+fn ephemeral_conflicts_with_data_dir() {
     for stays in [["--data-dir", "data"], ["--set", "log.dirs=data"]] {
         let mut command = weir();
         let output = command.args(["serve", "--ephemeral"]).args(stays).output().unwrap();

@@ -1,18 +1,18 @@
-//! Health reports work that does not advance, and a step of a link that fails does not hold up the others.
+//! Health checks report stalled work, and one failing step of a cluster link does not block its other steps.
 
 use serde_json::Value;
 
 use crate::starter::Weir;
 use crate::tiered::{eventually, open_tiered};
 
-const QUICK: [&str; 2] = ["--set", "weir.health.stall.timeout.ms=500"];
+const SHORT_TIMEOUT: [&str; 2] = ["--set", "weir.health.stall.timeout.ms=500"];
 
 fn run(weir: &Weir, command: &str) -> String {
     weir.ok(&Vec::from_iter(command.split(' ')), "")
 }
 
 fn has_problem(weir: &Weir, kind: &str, detail: &str) -> bool {
-    let health: Value = serde_json::from_str(&weir.say(&["cluster", "health", "--output=json"]).out).unwrap();
+    let health: Value = serde_json::from_str(&weir.cli(&["cluster", "health", "--output=json"]).out).unwrap();
     let mut findings = health["findings"].as_array().unwrap().iter();
     findings.any(|it| it["severity"] == "problem" && it["kind"] == kind && it["detail"].to_string().contains(detail))
 }
@@ -21,7 +21,11 @@ fn has_problem(weir: &Weir, kind: &str, detail: &str) -> bool {
 fn a_tiered_mirror_follows_its_source_despite_conflicting_settings() {
     let folder = tempfile::tempdir().unwrap();
     let mut source = Weir::start();
-    let mirror = open_tiered(tempfile::tempdir().unwrap(), &folder.path().join("store"), &QUICK);
+    let mirror = open_tiered(
+        tempfile::tempdir().unwrap(),
+        &folder.path().join("store"),
+        &SHORT_TIMEOUT,
+    );
     run(&source, "topic create t -p 1");
     run(
         &mirror,
@@ -29,9 +33,9 @@ fn a_tiered_mirror_follows_its_source_despite_conflicting_settings() {
     );
     let shows = |command: &str, text: &str| {
         eventually(&format!("{command}: {text}"), || {
-            // This starts a round.
-            mirror.say(&["link", "status", "dr"]);
-            mirror.say(&Vec::from_iter(command.split(' '))).out.contains(text)
+            // Requesting the status triggers the link's reconciliation.
+            mirror.cli(&["link", "status", "dr"]);
+            mirror.cli(&Vec::from_iter(command.split(' '))).out.contains(text)
         });
     };
     shows("config get --topic t weir.link", "dr");
@@ -42,7 +46,7 @@ fn a_tiered_mirror_follows_its_source_despite_conflicting_settings() {
     run(&source, "config set --topic t retention.ms=7000000 --yes");
     shows("config get --topic t retention.ms", "7000000");
 
-    // A tiered topic cannot become compacted, and the retention would delete records without that.
+    // The tiered mirror cannot become compacted, so it must also skip the retention change, which would delete records.
     run(
         &source,
         "config set --topic t cleanup.policy=compact retention.ms=1 max.message.bytes=2000000 --yes",

@@ -1,4 +1,4 @@
-//! Starts brokers and tools, and takes what they say.
+//! Test helpers that start brokers and CLI commands and capture their output.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -9,25 +9,25 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// A running broker; it is killed with this.
+/// A running broker process, killed on drop.
 pub(crate) struct Weir {
     pub(crate) process: Child,
     pub(crate) kafka: String,
     pub(crate) admin: String,
     pub(crate) data: tempfile::TempDir,
-    /// Its ready line.
+    /// The `weir ready` line that the broker printed.
     pub(crate) ready: String,
     _output: BufReader<ChildStdout>,
 }
 
-/// What a command said, and its exit status.
-pub(crate) struct Said {
+/// A finished command's stdout, stderr and exit status.
+pub(crate) struct CliOutput {
     pub(crate) out: String,
     pub(crate) err: String,
     pub(crate) code: Option<i32>,
 }
 
-/// The command, without the settings of whoever runs this.
+/// Returns a `weir` command that ignores the user's profiles and connection settings.
 pub(crate) fn weir() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     command.env_remove("WEIR_BOOTSTRAP").env_remove("WEIR_PROFILE");
@@ -36,14 +36,14 @@ pub(crate) fn weir() -> Command {
     command
 }
 
-/// A tool that asks `broker`.
+/// Returns a CLI command that connects to `broker`.
 pub(crate) fn weir_with(broker: &Weir, args: &[&str]) -> Command {
     let mut command = weir();
     command.env("WEIR_BOOTSTRAP", &broker.kafka).args(args);
     command
 }
 
-/// A broker on free ports.
+/// Returns a `weir serve` command that listens on free ports.
 pub(crate) fn serve(data: &Path) -> Command {
     let mut command = weir();
     command.arg("serve").arg("--data-dir").arg(data);
@@ -51,7 +51,7 @@ pub(crate) fn serve(data: &Path) -> Command {
     command
 }
 
-/// The ready line of a broker just started, and what it is read from.
+/// Reads a new broker's ready line. Also returns its stdout reader.
 pub(crate) fn ready_line(process: &mut Child) -> (String, BufReader<ChildStdout>) {
     let mut output = BufReader::new(process.stdout.take().unwrap());
     let mut ready = String::new();
@@ -59,41 +59,41 @@ pub(crate) fn ready_line(process: &mut Child) -> (String, BufReader<ChildStdout>
     (ready, output)
 }
 
-/// What a ready line says of a name.
-pub(crate) fn word(ready: &str, name: &str) -> String {
+/// Returns the value after `name` in a ready line.
+pub(crate) fn ready_field(ready: &str, name: &str) -> String {
     let word = ready.split_whitespace().find_map(|word| word.strip_prefix(name));
     word.unwrap_or_else(|| panic!("no {name} in {ready:?}")).to_owned()
 }
 
 impl Weir {
-    /// With a new directory, without automatic topics.
+    /// Starts a broker in a new directory, with topic auto-creation disabled.
     pub(crate) fn start() -> Self {
         Weir::open(tempfile::tempdir().unwrap(), &[])
     }
 
-    /// The same on this directory, with more options.
+    /// Like `start`, but in `data` and with extra arguments.
     pub(crate) fn open(data: tempfile::TempDir, more: &[&str]) -> Self {
-        Weir::start_as(data, |command| {
+        Weir::start_with(data, |command| {
             command.args(["--set", "auto.create.topics.enable=false"]);
             command.args(["--set", "offsets.topic.num.partitions=2"]);
             command.args(more).stderr(Stdio::null());
         })
     }
 
-    /// With the defaults, and what `configure` adds.
-    pub(crate) fn start_as(data: tempfile::TempDir, configure: impl FnOnce(&mut Command)) -> Self {
+    /// Starts a broker with default settings and the arguments that `configure` adds.
+    pub(crate) fn start_with(data: tempfile::TempDir, configure: impl FnOnce(&mut Command)) -> Self {
         let mut command = serve(data.path());
         configure(&mut command);
         Weir::spawn(command, data)
     }
 
-    /// By a command that serves this directory.
+    /// Spawns a `weir serve` command for `data` and waits until it is ready.
     pub(crate) fn spawn(mut command: Command, data: tempfile::TempDir) -> Self {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let (ready, output) = ready_line(&mut process);
         Weir {
-            kafka: word(&ready, "kafka="),
-            admin: word(&ready, "admin="),
+            kafka: ready_field(&ready, "kafka="),
+            admin: ready_field(&ready, "admin="),
             process,
             data,
             ready,
@@ -101,7 +101,7 @@ impl Weir {
         }
     }
 
-    /// Runs a tool that reads `input`.
+    /// Runs a CLI command with `input` on stdin.
     pub(crate) fn run(&self, args: &[&str], input: &[u8]) -> Output {
         let mut command = weir_with(self, args);
         command
@@ -109,38 +109,38 @@ impl Weir {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut process = command.spawn().unwrap();
-        // A command that reads nothing may have ended.
+        // A command that ignores stdin may have exited already.
         let _ = process.stdin.take().unwrap().write_all(input);
         process.wait_with_output().unwrap()
     }
 
-    /// What a tool says, however it ends.
-    pub(crate) fn say(&self, args: &[&str]) -> Said {
-        said(self.run(args, b""))
+    /// Runs a CLI command that may fail.
+    pub(crate) fn cli(&self, args: &[&str]) -> CliOutput {
+        captured(self.run(args, b""))
     }
 
-    /// What a tool prints that has to succeed.
+    /// Runs a CLI command, asserts success and returns its stdout.
     pub(crate) fn ok(&self, args: &[&str], input: &str) -> String {
-        let said = said(self.run(args, input.as_bytes()));
+        let said = captured(self.run(args, input.as_bytes()));
         assert_eq!(said.code, Some(0), "{args:?}: {}", said.err);
         said.out
     }
 
-    /// The same as JSON.
+    /// Runs a CLI command with `--output json`, asserts success and parses its stdout.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         let text = self.ok(&[args, &["--output", "json"]].concat(), "");
         serde_json::from_str(&text).unwrap_or_else(|problem| panic!("{args:?}: {problem}: {text}"))
     }
 
-    /// A connection of its own.
+    /// Opens a TCP connection to the Kafka port.
     pub(crate) fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(&self.kafka).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         stream
     }
 
-    /// ApiVersions 0, answered.
-    pub(crate) fn serves(&self) {
+    /// Asserts that the broker responds to ApiVersions v0.
+    pub(crate) fn assert_serving(&self) {
         let mut stream = self.connect();
         stream.write_all(b"\0\0\0\x0a\0\x12\0\0\0\0\0\x07\xff\xff").unwrap();
         let mut head = [0; 10];
@@ -148,14 +148,14 @@ impl Weir {
         assert_eq!(head[4..], [0, 0, 0, 7, 0, 0]);
     }
 
-    /// All that `/metrics` says.
+    /// Scrapes `/metrics`.
     pub(crate) fn metrics(&self) -> String {
         let mut stream = TcpStream::connect(&self.admin).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         std::io::read_to_string(stream).unwrap()
     }
 
-    /// An orderly stop; its exit status.
+    /// Sends SIGTERM and returns the exit status.
     pub(crate) fn stop(&mut self) -> Option<i32> {
         kill_process(Pid::from_child(&self.process), Signal::TERM).unwrap();
         self.process.wait().unwrap().code()
@@ -164,22 +164,21 @@ impl Weir {
 
 impl Drop for Weir {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// What a command that has ended said.
-pub(crate) fn said(output: Output) -> Said {
-    Said {
+pub(crate) fn captured(output: Output) -> CliOutput {
+    CliOutput {
         out: String::from_utf8_lossy(&output.stdout).into_owned(),
         err: String::from_utf8_lossy(&output.stderr).into_owned(),
         code: output.status.code(),
     }
 }
 
-/// `weir log` on a file or directory.
-pub(crate) fn log(args: &[&str], path: &Path) -> Said {
-    said(weir().arg("log").args(args).arg(path).output().unwrap())
+/// Runs `weir log` on a file or directory.
+pub(crate) fn log(args: &[&str], path: &Path) -> CliOutput {
+    captured(weir().arg("log").args(args).arg(path).output().unwrap())
 }

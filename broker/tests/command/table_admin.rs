@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::starter::{Weir, said};
+use crate::starter::{Weir, captured};
 use crate::tables::start;
 
 fn words(command: &str) -> Vec<&str> {
@@ -17,12 +17,12 @@ fn ok(weir: &Weir, command: &str, input: &str) -> String {
 /// Checks a command's exit status and a phrase in its standard error.
 #[track_caller]
 fn check(weir: &Weir, command: &str, input: &str, code: i32, phrase: &str) {
-    let said = said(weir.run(&words(command), input.as_bytes()));
+    let said = captured(weir.run(&words(command), input.as_bytes()));
     assert_eq!(said.code, Some(code), "{command}: {}", said.err);
     assert!(said.err.contains(phrase), "{command}: {}", said.err);
 }
 
-/// The settings that are set on a topic.
+/// Returns a topic's config overrides.
 fn settings(weir: &Weir, topic: &str) -> Value {
     weir.json(&["topic", "describe", topic])[0]["configs"].take()
 }
@@ -100,7 +100,7 @@ fn a_table_that_cannot_be_loaded_does_not_hide_the_others() {
     let rows: String = (0..20_000).map(|number| format!("row{number}:x\n")).collect();
     ok(&weir, "produce huge -K :", &rows);
     ok(&weir, "config set kv.enable=true --topic huge --yes", "");
-    let listed = weir.say(&words("kv list --output json"));
+    let listed = weir.cli(&words("kv list --output json"));
     assert_eq!(listed.code, Some(1), "{}", listed.err);
     assert!(listed.err.contains("cannot count the rows of huge"), "{}", listed.err);
     let tables: Value = serde_json::from_str(&listed.out).unwrap();
@@ -190,7 +190,7 @@ fn skipped_records_are_listed_with_their_causes() {
     let old = weir.json(&words("kv skipped old"));
     assert_eq!(old["skipped"], json!({"wrong_partition": 2, "invalid_value": 1}));
     assert_eq!(old["skipped"], weir.json(&words("kv stats old"))["skipped"]);
-    assert!(weir.say(&["cluster", "health"]).out.contains("`weir kv skipped old`"));
+    assert!(weir.cli(&["cluster", "health"]).out.contains("`weir kv skipped old`"));
     let causes = [
         (0, "belongs in partition 3 under kv.partitioner=murmur2"),
         (3, "a schema id"),

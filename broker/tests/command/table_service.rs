@@ -10,9 +10,9 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 
-use crate::remote_cluster::served_from;
+use crate::remote_cluster::start_cluster_with;
 use crate::starter::Weir;
-use crate::tables::{ask, start};
+use crate::tables::{http, start};
 
 /// A length-delimited protobuf field of less than 128 bytes.
 fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
@@ -27,7 +27,7 @@ fn framed(message: &[u8]) -> Bytes {
         .into()
 }
 
-/// The messages of a call, or the code of its error.
+/// A call's encoded response, or its gRPC status code.
 type Outcome = Result<Vec<u8>, i32>;
 
 async fn by_grpc(broker: &Weir, method: Method, message: &[u8], key: &str) -> Outcome {
@@ -56,7 +56,7 @@ async fn by_grpc(broker: &Weir, method: Method, message: &[u8], key: &str) -> Ou
 fn by_http(broker: &Weir, method: Method, message: &[u8], key: &str) -> Outcome {
     let Call { path, body, answer } = Call::read(method, framed(message)).unwrap();
     let body = String::from_utf8(body.unwrap().into()).unwrap();
-    let response = ask(
+    let response = http(
         broker,
         &format!("POST {path}"),
         &[&format!("Idempotency-Key: {key}")],
@@ -81,7 +81,7 @@ fn console(broker: &Weir, query: &str) -> Value {
 /// With one replica, one node serves each request and two forward it.
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_and_http_give_the_same_result_at_every_node() {
-    let (_, brokers) = served_from(tempfile::tempdir().unwrap(), 1).await;
+    let (_, brokers) = start_cluster_with(tempfile::tempdir().unwrap(), 1).await;
     let (users, counters) = (field(1, "users"), field(1, "counters"));
     let put = |key: &str, json: &str| [field(2, key), field(3, json)].concat();
     let if_absent = [9 << 3, 1];
@@ -158,7 +158,7 @@ async fn grpc_and_http_give_the_same_result_at_every_node() {
         }
     }
     for broker in &brokers {
-        assert_eq!(ask(broker, "GET /kv/counters/%ff", &[], "").body, "2");
+        assert_eq!(http(broker, "GET /kv/counters/%ff", &[], "").body, "2");
         assert_eq!(
             console(broker, "name=users&where=age%3E18&count=1"),
             json!({"count": 2})
@@ -187,7 +187,7 @@ async fn the_console_shows_rows_without_the_http_gateway() {
 async fn a_missing_table_is_not_reported_as_a_missing_row() {
     let broker = start(&[]);
     for method in ["GET", "PATCH", "DELETE"] {
-        let response = ask(&broker, &format!("{method} /kv/absent/ana"), &[], "{}");
+        let response = http(&broker, &format!("{method} /kv/absent/ana"), &[], "{}");
         let expected = json!({"error": "not_found", "key": "ana", "message": "table 'absent' does not exist"});
         assert_eq!((response.status, response.json()), (404, expected));
     }

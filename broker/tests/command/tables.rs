@@ -1,4 +1,4 @@
-//! Tables over HTTP and by `weir kv`: rows that anybody writes are rows for all.
+//! Tables over HTTP and `weir kv`: a row written through any protocol is visible through all.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,28 +9,28 @@ use serde_json::{Value, json};
 
 use crate::starter::Weir;
 
-/// What a server answers: status, head in small letters, body.
-pub(crate) struct Answer {
+/// An HTTP response. `head` is lowercased.
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     head: String,
     pub(crate) body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|problem| panic!("{problem}: {}", self.body))
     }
 }
 
-/// A broker that makes topics when somebody writes, unless `more` says otherwise.
+/// Starts a broker with topic auto-creation, unless `more` disables it.
 pub(crate) fn start(more: &[&str]) -> Weir {
-    Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+    Weir::start_with(tempfile::tempdir().unwrap(), |command| {
         command.args(more);
     })
 }
 
-/// Sends one request, with these header lines.
-pub(crate) fn ask(weir: &Weir, request: &str, headers: &[&str], body: &str) -> Answer {
+/// Sends one HTTP request with these header lines.
+pub(crate) fn http(weir: &Weir, request: &str, headers: &[&str], body: &str) -> HttpResponse {
     let mut stream = TcpStream::connect(&weir.kafka).unwrap();
     let host = if headers.iter().any(|line| line.starts_with("Host:")) {
         ""
@@ -47,7 +47,7 @@ pub(crate) fn ask(weir: &Weir, request: &str, headers: &[&str], body: &str) -> A
     let (head, body) = answer
         .split_once("\r\n\r\n")
         .unwrap_or_else(|| panic!("no answer to {request}: {answer}"));
-    Answer {
+    HttpResponse {
         status: head.split(' ').nth(1).unwrap().parse().unwrap(),
         head: head.to_lowercase(),
         body: body.to_owned(),
@@ -57,7 +57,7 @@ pub(crate) fn ask(weir: &Weir, request: &str, headers: &[&str], body: &str) -> A
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_are_written_changed_and_found_over_http() {
     let mut weir = start(&[]);
-    let written = ask(
+    let written = http(
         &weir,
         "PUT /kv/users/ana",
         &["If-None-Match: *"],
@@ -68,18 +68,18 @@ async fn rows_are_written_changed_and_found_over_http() {
     // A producer's record is a row as well.
     weir.ok(&["produce", "users", "-K", ":"], "bo:{\"city\":\"Oslo\",\"age\":44}\n");
     assert_eq!(
-        ask(&weir, "PATCH /kv/users/bo", &[], r#"{"age":45,"tags":["vip"]}"#).status,
+        http(&weir, "PATCH /kv/users/bo", &[], r#"{"age":45,"tags":["vip"]}"#).status,
         200
     );
-    let bo = ask(&weir, "GET /kv/users/bo", &[], "");
+    let bo = http(&weir, "GET /kv/users/bo", &[], "");
     assert_eq!(bo.body, r#"{"city":"Oslo","age":45,"tags":["vip"]}"#);
     assert!(bo.head.contains("content-type: application/json") && bo.head.contains("etag: \"0:2\""));
     assert_eq!(
-        ask(&weir, "GET /kv/users/bo", &["If-None-Match: \"0:2\""], "").status,
+        http(&weir, "GET /kv/users/bo", &["If-None-Match: \"0:2\""], "").status,
         304
     );
 
-    let found = ask(
+    let found = http(
         &weir,
         "GET /kv/users?where=city+%3D+$1+and+age%3E40&arg=%22Oslo%22",
         &[],
@@ -87,24 +87,24 @@ async fn rows_are_written_changed_and_found_over_http() {
     );
     let row = json!({"key": "bo", "revision": "0:2", "value": {"city": "Oslo", "age": 45, "tags": ["vip"]}});
     assert_eq!(found.json(), json!({"rows": [row], "next": null}));
-    let page = ask(&weir, "GET /kv/users?order=age+desc&limit=1", &[], "").json();
+    let page = http(&weir, "GET /kv/users?order=age+desc&limit=1", &[], "").json();
     assert_eq!(page["rows"][0]["key"], "bo");
     let next = page["next"].as_str().unwrap();
-    let rest = ask(&weir, &format!("GET /kv/users?order=age+desc&after={next}"), &[], "").json();
+    let rest = http(&weir, &format!("GET /kv/users?order=age+desc&after={next}"), &[], "").json();
     assert_eq!(
         (&rest["rows"][0]["key"], rest["rows"].as_array().unwrap().len()),
         (&json!("ana"), 1)
     );
 
-    let changed = ask(&weir, "PUT /kv/users/bo", &["If-Match: \"0:1\""], "{}");
+    let changed = http(&weir, "PUT /kv/users/bo", &["If-Match: \"0:1\""], "{}");
     assert_eq!((changed.status, &changed.json()["current"]), (412, &json!("0:2")));
     assert_eq!(
-        ask(&weir, "DELETE /kv/users/bo", &["If-Match: \"0:2\""], "").status,
+        http(&weir, "DELETE /kv/users/bo", &["If-Match: \"0:2\""], "").status,
         204
     );
-    assert_eq!(ask(&weir, "GET /kv/users/bo", &[], "").status, 404);
+    assert_eq!(http(&weir, "GET /kv/users/bo", &[], "").status, 404);
 
-    let together = |body: Value| ask(&weir, "POST /kv", &[], &body.to_string());
+    let together = |body: Value| http(&weir, "POST /kv", &[], &body.to_string());
     let all = together(json!({
         "reads": [{"topic": "users", "key": "bo", "revision": null}],
         "writes": [
@@ -130,7 +130,7 @@ async fn rows_are_written_changed_and_found_over_http() {
         "{}",
         wide.body
     );
-    assert_eq!(ask(&weir, "GET /kv/users/cy", &[], "").body, r#"{"n":1,"orders":1}"#);
+    assert_eq!(http(&weir, "GET /kv/users/cy", &[], "").body, r#"{"n":1,"orders":1}"#);
     let none = together(json!({"writes": [
         {"topic": "orders", "key": "9", "put": {}},
         {"topic": "users", "key": "cy", "put": {}, "only_if": "0:4"},
@@ -139,14 +139,14 @@ async fn rows_are_written_changed_and_found_over_http() {
         (
             none.status,
             &none.json()["current"],
-            ask(&weir, "GET /kv/orders/9", &[], "").status
+            http(&weir, "GET /kv/orders/9", &[], "").status
         ),
         (412, &json!("0:6"), 404),
         "{}",
         none.body
     );
-    // What has changed is the row that was read, and not its namesake that is merged.
-    assert_eq!(ask(&weir, "PUT /kv/orders/cy", &[], "{}").status, 200);
+    // The conflict reports the row that was read, not the merged row with the same key in another table.
+    assert_eq!(http(&weir, "PUT /kv/orders/cy", &[], "{}").status, 200);
     let stale = together(json!({
         "reads": [{"topic": "users", "key": "cy", "revision": "0:4"}],
         "writes": [{"topic": "orders", "key": "cy", "merge": {"n": 1}}],
@@ -157,9 +157,9 @@ async fn rows_are_written_changed_and_found_over_http() {
         "{}",
         stale.body
     );
-    // Who has searched writes only if he would find the same.
-    ask(&weir, "PUT /kv/shifts/1", &[], r#"{"day":"mon","who":"ana"}"#);
-    let page = ask(&weir, "GET /kv/shifts?where=day%20=%20'mon'&seen", &[], "").json();
+    // A transaction commits only if its queries would still return the same rows.
+    http(&weir, "PUT /kv/shifts/1", &[], r#"{"day":"mon","who":"ana"}"#);
+    let page = http(&weir, "GET /kv/shifts?where=day%20=%20'mon'&seen", &[], "").json();
     assert_eq!(
         (&page["rows"][0]["revision"], &page["seen"]),
         (&json!("0:0"), &json!(["0:1"]))
@@ -169,9 +169,9 @@ async fn rows_are_written_changed_and_found_over_http() {
         "searches": [{"topic": "shifts", "where": "day = $1", "arg": ["mon"], "seen": page["seen"]}],
         "writes": [{"topic": "orders", "key": "swap", "put": {}}],
     });
-    ask(&weir, "PUT /kv/shifts/2", &[], r#"{"day":"tue","who":"bo"}"#);
+    http(&weir, "PUT /kv/shifts/2", &[], r#"{"day":"tue","who":"bo"}"#);
     assert_eq!(together(swap.clone()).status, 200);
-    ask(&weir, "PATCH /kv/shifts/2", &[], r#"{"day":"mon"}"#);
+    http(&weir, "PATCH /kv/shifts/2", &[], r#"{"day":"mon"}"#);
     let late = together(swap);
     assert_eq!((late.status, &late.json()["key"]), (412, &json!("2")), "{}", late.body);
     let refused = together(json!({"searches": [{"topic": "shifts", "seen": [], "count": true}], "writes": []}));
@@ -186,12 +186,12 @@ async fn rows_are_written_changed_and_found_over_http() {
         {"topic": "users", "key": "cy", "put": {}, "only_if": "absent"},
     ]}));
     assert_eq!(
-        (none.status, ask(&weir, "GET /kv/users/di", &[], "").status),
+        (none.status, http(&weir, "GET /kv/users/di", &[], "").status),
         (412, 404),
         "{}",
         none.body
     );
-    // Where a condition was asked that does not hold, whatever was to become of the row.
+    // A failed precondition returns 412 for every kind of write.
     for (write, status) in [
         (json!({"key": "cy", "put": {}, "only_if": "absent"}), 412),
         (json!({"key": "cy", "merge": {}, "only_if": "absent"}), 412),
@@ -222,8 +222,8 @@ async fn rows_are_written_changed_and_found_over_http() {
         assert!(refused.status == 400 && refused.body.contains(said), "{}", refused.body);
     }
 
-    // What is said of a search is a value, and never null by its letters.
-    let many = |body: Value| ask(&weir, "POST /kv/users", &[], &body.to_string());
+    // The query argument `"null"` is a string, not null.
+    let many = |body: Value| http(&weir, "POST /kv/users", &[], &body.to_string());
     let found = many(json!({"find": {"where": "city = $1", "arg": "null", "prefix": null}}));
     assert_eq!(
         (found.status, &found.json()["rows"]),
@@ -239,25 +239,25 @@ async fn rows_are_written_changed_and_found_over_http() {
         refused.body
     );
 
-    let own = ask(&weir, "PUT /kv/__consumer_offsets/a", &[], "{}");
+    let own = http(&weir, "PUT /kv/__consumer_offsets/a", &[], "{}");
     assert!(
         own.status == 400 && own.body.contains("is internal and cannot be a table"),
         "{}",
         own.body
     );
 
-    // What a key or a value has stays what it is.
+    // Special characters in keys and values round-trip unchanged.
     let key = "a%2Fb%20%22%3Cc%3E/%C3%A9";
     assert_eq!(
-        ask(&weir, &format!("PUT /kv/users/{key}"), &[], r#"{"x":"\r\n</script>"}"#).status,
+        http(&weir, &format!("PUT /kv/users/{key}"), &[], r#"{"x":"\r\n</script>"}"#).status,
         200
     );
-    let odd = ask(&weir, "GET /kv/users?prefix=a/", &[], "").json();
+    let odd = http(&weir, "GET /kv/users?prefix=a/", &[], "").json();
     assert_eq!(
         (&odd["rows"][0]["key"], &odd["rows"][0]["value"]["x"]),
         (&json!("a/b \"<c>/é"), &json!("\r\n</script>"))
     );
-    let own = weir.say(&["topic", "delete", "__table_commits", "--yes"]);
+    let own = weir.cli(&["topic", "delete", "__table_commits", "--yes"]);
     assert!(
         own.code != Some(0) && own.err.contains("internal topic cannot be deleted"),
         "{}",
@@ -267,7 +267,7 @@ async fn rows_are_written_changed_and_found_over_http() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_done_is_told_with_what_to_do() {
+async fn http_errors_have_status_and_advice() {
     let mut weir = start(&[
         "--set",
         "auto.create.topics.enable=false",
@@ -275,7 +275,7 @@ async fn what_cannot_be_done_is_told_with_what_to_do() {
         "weir.http.allowed.origins=https://app.example",
     ]);
     let refused = |request: &str, headers: &[&str], body: &str, status: u16, said: &str| {
-        let answer = ask(&weir, request, headers, body);
+        let answer = http(&weir, request, headers, body);
         assert!(
             answer.status == status && answer.json()["message"].as_str().unwrap().contains(said),
             "{request}: {} {}",
@@ -345,17 +345,17 @@ async fn what_cannot_be_done_is_told_with_what_to_do() {
         403,
         "weir.http.allowed.origins",
     );
-    let page = ask(&weir, "GET /kv/users", &["Origin: https://app.example"], "");
+    let page = http(&weir, "GET /kv/users", &["Origin: https://app.example"], "");
     assert!(page.status == 200 && page.head.contains("access-control-allow-origin: https://app.example"));
     assert_eq!(
-        ask(&weir, "OPTIONS /kv/users/x", &["Origin: https://app.example"], "").status,
+        http(&weir, "OPTIONS /kv/users/x", &["Origin: https://app.example"], "").status,
         204
     );
     weir.stop();
 
-    // The door can be closed.
+    // The HTTP gateway can be disabled.
     let mut weir = start(&["--set", "weir.doors=kafka"]);
-    let answer = ask(&weir, "GET /kv/users", &[], "");
+    let answer = http(&weir, "GET /kv/users", &[], "");
     assert!(answer.status == 400 && answer.body.starts_with("This port speaks Kafka's protocol."));
     weir.stop();
 }
@@ -383,7 +383,7 @@ async fn rows_are_read_and_written_by_the_command_line() {
         weir.ok(&["kv", "scan", "users"], ""),
         "ana\t{\"city\":\"Oslo\",\"age\":31}\nb/o %\t{\"city\":\"Rome\",\"age\":44}\n"
     );
-    let refused = weir.say(&["kv", "put", "users", "ana", "{}", "--if-absent"]);
+    let refused = weir.cli(&["kv", "put", "users", "ana", "{}", "--if-absent"]);
     assert!(
         refused.code == Some(1) && refused.err.contains("row 'ana' already exists"),
         "{}",
@@ -407,10 +407,10 @@ async fn rows_are_read_and_written_by_the_command_line() {
         "",
     );
     assert_eq!(serde_json::from_str::<Value>(&lines).unwrap()["key"], "b/o %");
-    let refused = weir.say(&["config", "set", "kv.indexes=city;age", "--topic", "users"]);
+    let refused = weir.cli(&["config", "set", "kv.indexes=city;age", "--topic", "users"]);
     assert!(refused.err.contains("found ';age'"), "{}", refused.err);
 
-    // More than a page.
+    // Scan more rows than fit in one page.
     let rows: String = (0..2_500).map(|n| format!("n{n:04}:{{\"n\":{n}}}\n")).collect();
     weir.ok(&["produce", "users", "-K", ":"], &rows);
     let all = weir.ok(&["kv", "scan", "users", "--prefix", "n"], "");
@@ -420,7 +420,7 @@ async fn rows_are_read_and_written_by_the_command_line() {
         1_500
     );
 
-    // What is no row is refused as it arrives, unless the table takes it.
+    // An invalid record is rejected at produce time, unless `kv.invalid=skip`.
     let refused = weir.run(&["produce", "users", "-K", ":"], b"ok:{}\nbad:[1]\n");
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
@@ -434,13 +434,13 @@ async fn rows_are_read_and_written_by_the_command_line() {
 
     weir.ok(&["kv", "del", "users", "ana"], "");
     assert!(
-        weir.say(&["kv", "get", "users", "ana"])
+        weir.cli(&["kv", "get", "users", "ana"])
             .err
             .contains("row 'ana' not found")
     );
     weir.ok(&["kv", "put", "users", "soon", "{}", "--ttl", "1"], "");
     weir.ok(&["kv", "put", "users", "late", "{}", "--ttl", "30d"], "");
-    while weir.say(&["kv", "get", "users", "soon"]).code == Some(0) {
+    while weir.cli(&["kv", "get", "users", "soon"]).code == Some(0) {
         std::thread::sleep(Duration::from_millis(100));
     }
     weir.ok(&["kv", "get", "users", "late"], "");
@@ -451,21 +451,21 @@ async fn rows_are_read_and_written_by_the_command_line() {
     weir.stop();
 }
 
-/// Somebody who watches, and all that he was told.
-struct Listener {
+/// A watch connection and the bytes received on it.
+struct Watcher {
     stream: TcpStream,
-    told: Vec<u8>,
+    received: Vec<u8>,
 }
 
-impl Listener {
+impl Watcher {
     fn new(weir: &Weir, more: &str) -> Self {
         let mut stream = TcpStream::connect(&weir.kafka).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         let request = format!("GET /kv/users?watch HTTP/1.1\r\nHost: localhost\r\n{more}\r\n");
         stream.write_all(request.as_bytes()).unwrap();
-        let told = Vec::new();
-        let mut listener = Listener { stream, told };
-        let head = listener.until("id: ");
+        let received = Vec::new();
+        let mut listener = Watcher { stream, received };
+        let head = listener.read_until("id: ");
         assert!(
             head.to_lowercase().contains("content-type: text/event-stream"),
             "{head}"
@@ -473,51 +473,51 @@ impl Listener {
         listener
     }
 
-    /// Listens until this was told, and gives all.
-    fn until(&mut self, end: &str) -> String {
+    /// Reads until `end` appears, and returns everything received.
+    fn read_until(&mut self, end: &str) -> String {
         let (begun, mut piece) = (Instant::now(), [0; 4096]);
         loop {
-            let told = String::from_utf8_lossy(&self.told).into_owned();
-            if told.contains(end) {
-                return told;
+            let received = String::from_utf8_lossy(&self.received).into_owned();
+            if received.contains(end) {
+                return received;
             }
             let length = self.stream.read(&mut piece).unwrap();
             assert!(
                 length > 0 && begun.elapsed() < Duration::from_secs(60),
-                "{end} was not told: {told}"
+                "{end} was not told: {received}"
             );
-            self.told.extend(&piece[..length]);
+            self.received.extend(&piece[..length]);
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_hears_of_changes_and_goes_on_where_it_was() {
+async fn watch_streams_changes_and_resumes_from_last_event_id() {
     let mut weir = start(&[]);
     weir.ok(&["kv", "put", "users", "ana", r#"{"age":31}"#], "");
-    let mut first = Listener::new(&weir, "");
+    let mut first = Watcher::new(&weir, "");
     weir.ok(&["produce", "users", "-K", ":"], "bo:{\"age\":1}\n");
     weir.ok(&["kv", "del", "users", "ana"], "");
-    let told = first.until("\"expired\":false");
+    let told = first.read_until("\"expired\":false");
     let put = told.find("event: put\nid: ").unwrap_or_else(|| panic!("{told}"));
     assert!(
         told.contains(r#"data: {"key":"bo","revision":"0:1","value":{"age":1}}"#),
         "{told}"
     );
     let id = told[put..].lines().nth(1).unwrap().strip_prefix("id: ").unwrap();
-    // Behind that event comes the deletion.
-    let mut again = Listener::new(&weir, &format!("Last-Event-ID: {id}\r\n"));
-    let told = again.until("\"expired\":false");
+    // Resuming after the put delivers only the deletion.
+    let mut again = Watcher::new(&weir, &format!("Last-Event-ID: {id}\r\n"));
+    let told = again.read_until("\"expired\":false");
     assert!(told.contains("event: delete") && !told.contains("event: put"), "{told}");
-    // Who watches does not keep a broker from its stop.
+    // Open watches do not delay shutdown.
     let begun = Instant::now();
     assert_eq!(weir.stop(), Some(0));
     assert!(begun.elapsed() < Duration::from_secs(5));
 }
 
-/// Whatever the values are: with an index only the first rows are read, and they are those of a look at all.
+/// For values of every type, an ordered query returns the same rows with an index as with a full scan.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_has_rows_in_the_order_that_all_of_them_have() {
+async fn index_order_matches_full_scan_order() {
     let mut weir = start(&[]);
     let table = ["--config", "cleanup.policy=compact", "--config", "kv.enable=true"];
     weir.ok(
@@ -530,7 +530,7 @@ async fn an_index_has_rows_in_the_order_that_all_of_them_have() {
 }
 
 fn compare_orders(weir: &Weir, topic: &str) {
-    let ask = |body: Value| ask(weir, &format!("POST /kv/{topic}"), &[], &body.to_string()).json();
+    let ask = |body: Value| http(weir, &format!("POST /kv/{topic}"), &[], &body.to_string()).json();
     let long = "é".repeat(130);
     let values = json!([
         null, true, false, -1, 0, 0.5, 7, u64::MAX, "", "a", "b", long, format!("{long}!"), [3, 1], [], ["a"], {"x": 1}
@@ -588,10 +588,10 @@ fn compare_orders(weir: &Weir, topic: &str) {
     );
 }
 
-/// By kcat: librdkafka spreads keys in its own way, unless it is told to do as Java's clients do.
+/// Uses kcat. librdkafka's default partitioner differs from that of the Java client.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs kcat; ./test installs it and runs this test"]
-async fn what_librdkafka_writes_are_rows() {
+async fn librdkafka_records_become_rows_with_matching_partitioner() {
     let mut weir = start(&[]);
     for (topic, hash, partitioner, other) in [
         ("by-crc32", "crc32", "consistent_random", "murmur2_random"),
@@ -634,13 +634,13 @@ async fn what_librdkafka_writes_are_rows() {
             "{}",
             String::from_utf8_lossy(&produced.stderr)
         );
-        let found = ask(&weir, &format!("GET /kv/{topic}?where=city%20=%20'c1'&count"), &[], "");
+        let found = http(&weir, &format!("GET /kv/{topic}?where=city%20=%20'c1'&count"), &[], "");
         assert_eq!(found.json(), json!({"count": 10}));
         assert_eq!(
-            ask(&weir, &format!("GET /kv/{topic}/k7"), &[], "").json(),
+            http(&weir, &format!("GET /kv/{topic}/k7"), &[], "").json(),
             json!({"city": "c3"})
         );
-        // Rows in other partitions than where they are looked for are refused.
+        // Records sent to the wrong partition are rejected.
         let refused = produce(other);
         let said = String::from_utf8_lossy(&refused.stderr);
         assert!(

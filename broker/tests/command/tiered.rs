@@ -17,7 +17,7 @@ pub(crate) fn tiering_options(store: &Path) -> Vec<String> {
     settings.into_iter().flat_map(|it| ["--set".to_owned(), it]).collect()
 }
 
-/// Starts such a broker, with more options.
+/// Starts a broker with `tiering_options` and extra arguments.
 pub(crate) fn open_tiered(data: tempfile::TempDir, store: &Path, more: &[&str]) -> Weir {
     let options = tiering_options(store);
     Weir::open(
@@ -57,7 +57,7 @@ pub(crate) fn consume_all(weir: &Weir, topic: &str) -> String {
     weir.ok(&["consume", topic, "--exit"], "")
 }
 
-/// The files below a folder whose names end so.
+/// Recursively lists the files whose names end with `suffix`.
 pub(crate) fn files_in(folder: &Path, suffix: &str) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(folder)
         .into_iter()

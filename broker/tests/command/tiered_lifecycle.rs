@@ -8,14 +8,14 @@ use crate::tiered::{
 };
 
 /// Restarts the broker, which empties its cache.
-fn restarted(mut weir: Weir, store: &Path, more: &[&str]) -> Weir {
+fn restart(mut weir: Weir, store: &Path, more: &[&str]) -> Weir {
     assert_eq!(weir.stop(), Some(0));
     let data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
     open_tiered(data, store, more)
 }
 
 /// A broker whose topic `events` has offsets 0 to 249 only in the store, and 250 to 299 on its disk.
-fn with_events(store: &Path, more: &[&str]) -> Weir {
+fn start_with_events(store: &Path, more: &[&str]) -> Weir {
     let weir = open_tiered(tempfile::tempdir().unwrap(), store, more);
     create_tiered(&weir, "events", &[]);
     produce_lines(&weir, "events", 0..300);
@@ -25,14 +25,14 @@ fn with_events(store: &Path, more: &[&str]) -> Weir {
 
 #[track_caller]
 fn assert_unreadable(weir: &Weir) {
-    let said = weir.say(&["consume", "events", "--exit", "--timeout", "3"]);
+    let said = weir.cli(&["consume", "events", "--exit", "--timeout", "3"]);
     assert_eq!((said.code, said.out.as_str()), (Some(1), ""));
     assert!(said.err.contains("KAFKA_STORAGE_ERROR"), "{}", said.err);
 }
 
-fn alter(weir: &Weir, topic: &str, settings: &[&str]) -> crate::starter::Said {
+fn alter(weir: &Weir, topic: &str, settings: &[&str]) -> crate::starter::CliOutput {
     let settings = settings.iter().flat_map(|it| ["--set", it]);
-    weir.say(&Vec::from_iter(
+    weir.cli(&Vec::from_iter(
         ["topic", "alter", topic, "--yes"].into_iter().chain(settings),
     ))
 }
@@ -40,8 +40,8 @@ fn alter(weir: &Weir, topic: &str, settings: &[&str]) -> crate::starter::Said {
 #[test]
 fn retention_counts_both_tiers_and_disabling_leaves_the_local_log() {
     let store = tempfile::tempdir().unwrap();
-    let weir = with_events(store.path(), &[]);
-    // A segment has about 5,500 bytes, and none is deleted that leaves less than the limit.
+    let weir = start_with_events(store.path(), &[]);
+    // A segment has about 5,500 bytes, and retention never shrinks the log below the limit.
     assert_eq!(alter(&weir, "events", &["retention.bytes=12000"]).code, Some(0));
     eventually("three segments have expired", || {
         files_in(store.path(), ".segment").len() == 2
@@ -66,9 +66,9 @@ fn retention_counts_both_tiers_and_disabling_leaves_the_local_log() {
 fn an_outage_stops_only_remote_reads_and_deletes_nothing() {
     let parent = tempfile::tempdir().unwrap();
     let (store, unmounted) = (parent.path().join("store"), parent.path().join("unmounted"));
-    let weir = with_events(&store, &[]);
+    let weir = start_with_events(&store, &[]);
     std::fs::rename(&store, &unmounted).unwrap();
-    let weir = restarted(weir, &store, &[]);
+    let weir = restart(weir, &store, &[]);
 
     produce_lines(&weir, "events", 300..450);
     assert_unreadable(&weir);
@@ -96,22 +96,22 @@ fn objects_are_encrypted_and_the_key_can_be_changed() {
         setting("both", &["02", "01"]),
         setting("new", &["02"]),
     );
-    let weir = with_events(store.path(), &[&old]);
+    let weir = start_with_events(store.path(), &[&old]);
     for segment in files_in(store.path(), ".segment") {
         assert!(!std::fs::read(segment).unwrap().windows(20).any(|it| it == [b'0'; 20]));
     }
 
-    let weir = restarted(weir, store.path(), &[&new]);
+    let weir = restart(weir, store.path(), &[&new]);
     assert_unreadable(&weir);
 
     let owner = || std::fs::read(store.path().join("owner")).unwrap();
     let sealed_with_old = owner();
-    let weir = restarted(weir, store.path(), &[&both]);
+    let weir = restart(weir, store.path(), &[&both]);
     eventually("the data key is sealed with the new key", || owner() != sealed_with_old);
     produce_lines(&weir, "events", 300..400);
     await_tiered(&weir, "events");
 
-    let weir = restarted(weir, store.path(), &[&new]);
+    let weir = restart(weir, store.path(), &[&new]);
     assert_eq!(consume_all(&weir, "events"), lines(0..400));
 }
 
@@ -156,7 +156,7 @@ fn a_compacted_topic_is_compacted_in_the_store() {
 #[test]
 fn uploads_make_no_produce_request_fail() {
     let store = tempfile::tempdir().unwrap();
-    let weir = with_events(store.path(), &[]);
+    let weir = start_with_events(store.path(), &[]);
     let errors = || {
         let metrics = weir.metrics();
         let series = r#"weir_request_errors_total{api="Produce"}"#;

@@ -69,7 +69,7 @@ async fn an_open_transaction_is_shown_and_aborted_by_its_id() {
     assert_eq!(weir.json(&["transaction", "list", "--open"])[0]["id"], "billing");
     let described = weir.json(&["transaction", "describe", "billing"]);
     assert_eq!(described[0]["partitions"], json!([{"topic": "t", "partition": 0}]));
-    assert!(weir.say(&["transaction", "describe", "biling"]).err.contains("billing"));
+    assert!(weir.cli(&["transaction", "describe", "biling"]).err.contains("billing"));
     assert_eq!(weir.json(&["transaction", "find-hanging"]), json!([]));
     let past_it = [
         "transaction",
@@ -83,7 +83,7 @@ async fn an_open_transaction_is_shown_and_aborted_by_its_id() {
         "-y",
     ];
     assert!(
-        weir.say(&past_it)
+        weir.cli(&past_it)
             .err
             .contains("abort a transaction that its coordinator knows by its id")
     );
@@ -98,7 +98,7 @@ async fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
     begin(&weir, "billing").await;
     weir.ok(&["produce", "t"], "behind\n");
     weir.ok(&["topic", "delete", "__transaction_state", "--yes"], "");
-    let found = weir.say(&["transaction", "find-hanging", "--topic", "t"]);
+    let found = weir.cli(&["transaction", "find-hanging", "--topic", "t"]);
     assert_eq!(found.code, Some(1));
     let advice = found.err.split('`').nth(1).unwrap();
     let abort: Vec<&str> = advice.split(' ').skip(1).chain(["--yes"]).collect();

@@ -1,12 +1,12 @@
-//! Unique indexes of tables, whoever writes: HTTP, Kafka's producers, before and after a kill.
+//! Unique indexes, enforced for HTTP and Kafka producers, before and after a crash.
 
 use serde_json::json;
 
 use crate::starter::Weir;
-use crate::tables::{ask, start};
+use crate::tables::{http, start};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_row_with_the_same_is_refused_whoever_writes_it() {
+async fn rejects_duplicate_value_from_http_and_kafka() {
     let mut weir = start(&[]);
     weir.ok(&["kv", "put", "users", "ana", r#"{"email":"a@x","city":"Oslo"}"#], "");
     weir.ok(&["kv", "put", "users", "bo", r#"{"email":"b@x"}"#], "");
@@ -30,7 +30,7 @@ async fn a_second_row_with_the_same_is_refused_whoever_writes_it() {
             r#"{"writes":[{"topic":"users","key":"cy","merge":{"email":"a@x"}},{"topic":"users","key":"di","put":{}}]}"#,
         ),
     ] {
-        let refused = ask(&weir, request, headers, body);
+        let refused = http(&weir, request, headers, body);
         assert_eq!(
             (refused.status, &refused.json()["index"], &refused.json()["error"]),
             (409, &json!("email"), &json!("exists")),
@@ -42,7 +42,7 @@ async fn a_second_row_with_the_same_is_refused_whoever_writes_it() {
         {"topic": "users", "key": "ana", "merge": {"email": "b@x"}},
         {"topic": "users", "key": "bo", "merge": {"email": "a@x"}},
     ]});
-    assert_eq!(ask(&weir, "POST /kv", &[], &swapped.to_string()).status, 200);
+    assert_eq!(http(&weir, "POST /kv", &[], &swapped.to_string()).status, 200);
 
     let produce = |weir: &Weir, rows: &str, taken: Option<&str>| {
         let done = weir.run(&["produce", "users", "-K", ":"], rows.as_bytes());
@@ -53,59 +53,59 @@ async fn a_second_row_with_the_same_is_refused_whoever_writes_it() {
     let taken = "record 1 of the batch: row 'fay' violates unique index email of table users";
     produce(&weir, "ed:{\"email\":\"e@x\"}\nfay:{\"email\":\"a@x\"}\n", Some(taken));
     produce(&weir, "ed:{\"email\":\"e@x\"}\nfay:{\"email\":\"e@x\"}\n", Some(taken));
-    assert_eq!(ask(&weir, "GET /kv/users/ed", &[], "").status, 404);
-    // Its own later record gives the value up.
+    assert_eq!(http(&weir, "GET /kv/users/ed", &[], "").status, 404);
+    // A later record in the same batch releases the value.
     produce(&weir, "ed:{\"email\":\"e@x\"}\nfay:{\"email\":\"e@x\"}\ned:{}\n", None);
 
-    // Nobody gets past a broker that has just started.
+    // The constraint is enforced immediately after a restart.
     weir.process.kill().unwrap();
     weir.process.wait().unwrap();
     let data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
-    let mut weir = Weir::start_as(data, |_| {});
+    let mut weir = Weir::start_with(data, |_| {});
     produce(
         &weir,
         "gus:{\"email\":\"e@x\"}\n",
         Some("row 'gus' violates unique index email"),
     );
     produce(&weir, "gus:{\"email\":\"g@x\"}\n", None);
-    assert_eq!(ask(&weir, "PUT /kv/users/hal", &[], r#"{"email":"g@x"}"#).status, 409);
+    assert_eq!(http(&weir, "PUT /kv/users/hal", &[], r#"{"email":"g@x"}"#).status, 409);
     weir.stop();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_that_cannot_be_unique_says_why() {
+async fn adding_unique_index_reports_existing_duplicates() {
     let mut weir = start(&[]);
     for (key, email) in [("ana", "a@x"), ("bo", "a@x")] {
         weir.ok(&["kv", "put", "users", key, &format!("{{\"email\":\"{email}\"}}")], "");
     }
-    let refused = weir.say(&["kv", "add-index", "users", "email:unique"]);
+    let refused = weir.cli(&["kv", "add-index", "users", "email:unique"]);
     assert!(
         refused.code == Some(1) && refused.err.contains(r#"have the same email "a@x""#),
         "{}",
         refused.err
     );
-    // Until that is mended nothing is refused.
+    // The index is not enforced until the duplicates are removed.
     weir.ok(&["kv", "put", "users", "cy", r#"{"email":"a@x"}"#], "");
     weir.ok(&["kv", "del", "users", "cy"], "");
     weir.ok(&["kv", "del", "users", "bo"], "");
     weir.ok(&["kv", "add-index", "users", "email:unique"], "");
-    assert_eq!(ask(&weir, "PUT /kv/users/bo", &[], r#"{"email":"a@x"}"#).status, 409);
+    assert_eq!(http(&weir, "PUT /kv/users/bo", &[], r#"{"email":"a@x"}"#).status, 409);
 
-    let refused = weir.say(&["config", "set", "kv.invalid=skip", "--topic", "users"]);
+    let refused = weir.cli(&["config", "set", "kv.invalid=skip", "--topic", "users"]);
     assert!(
         refused.err.contains("email:unique needs kv.invalid=reject"),
         "{}",
         refused.err
     );
 
-    // Rows of different partitions are compared, too.
+    // Uniqueness also holds across partitions.
     let table = ["-c", "cleanup.policy=compact", "-c", "kv.enable=true"];
     weir.ok(&[&["topic", "create", "several", "-p", "4"], &table[..]].concat(), "");
     weir.ok(&["kv", "add-index", "several", "email:unique"], "");
-    let put = |key: &str| ask(&weir, &format!("PUT /kv/several/{key}"), &[], r#"{"email":"a@x"}"#).status == 409;
+    let put = |key: &str| http(&weir, &format!("PUT /kv/several/{key}"), &[], r#"{"email":"a@x"}"#).status == 409;
     assert_eq!(["a", "b", "c", "d", "e"].map(put), [false, true, true, true, true]);
 
-    // Taken away, it refuses nothing any more.
+    // Without `:unique`, duplicates are accepted again.
     weir.ok(&["config", "set", "kv.indexes=email", "--topic", "users"], "");
     weir.ok(&["kv", "put", "users", "bo", r#"{"email":"a@x"}"#], "");
     weir.stop();

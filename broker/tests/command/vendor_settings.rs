@@ -1,4 +1,4 @@
-//! Unusable vendor settings stop a node only if it may depend on them.
+//! Unusable settings from other vendors' Kafka images prevent startup only if the node may depend on them.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -9,7 +9,7 @@ use crate::starter::weir;
 
 const IGNORING: &str = "IGNORING VENDOR SETTINGS";
 
-/// Whether a broker with a PLAIN listener becomes ready, and its log.
+/// Starts a broker with a SASL/PLAIN listener. Returns whether it became ready, and its log.
 fn start(home: &Path, variables: &[(&str, &str)]) -> (bool, String) {
     let log = home.join("log");
     let mut command = weir();
@@ -29,7 +29,7 @@ fn start(home: &Path, variables: &[(&str, &str)]) -> (bool, String) {
 }
 
 #[test]
-fn only_a_node_that_has_run_without_them_ignores_unusable_vendor_settings() {
+fn bad_vendor_settings_are_ignored_only_if_node_ran_without_any() {
     let home = tempfile::tempdir().unwrap();
     let missing = format!("-Djava.security.auth.login.config={}/missing", home.path().display());
     let unusable: [&[(&str, &str)]; 5] = [

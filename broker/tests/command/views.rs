@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::redis::Client;
-use crate::starter::{Said, Weir, said};
-use crate::tables::ask;
+use crate::starter::{CliOutput, Weir, captured};
+use crate::tables::http;
 
 /// Runs a command whose arguments have no spaces.
 fn run(weir: &Weir, line: &str) -> String {
@@ -23,9 +23,9 @@ fn feed(weir: &Weir, line: &str, input: &str) -> String {
     weir.ok(&line.split(' ').collect::<Vec<_>>(), input)
 }
 
-/// The message of a command that has to fail.
-fn refused(weir: &Weir, line: &str) -> String {
-    let Said { code, err, .. } = said(weir.run(&line.split(' ').collect::<Vec<_>>(), b"k={}\n"));
+/// Asserts that a command fails, and returns its stderr.
+fn run_err(weir: &Weir, line: &str) -> String {
+    let CliOutput { code, err, .. } = captured(weir.run(&line.split(' ').collect::<Vec<_>>(), b"k={}\n"));
     assert_ne!(code, Some(0), "{line}");
     err
 }
@@ -45,28 +45,28 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     }
 }
 
-/// The reason, once the view is stopped.
-fn stopped(weir: &Weir, view: &str) -> String {
-    reason_of(weir, view, "stopped")
+/// Waits until the view is stopped, and returns the reason.
+fn await_stopped(weir: &Weir, view: &str) -> String {
+    await_state(weir, view, "stopped")
 }
 
-/// The reason, once the view is in this state.
-fn reason_of(weir: &Weir, view: &str, state: &str) -> String {
+/// Waits until the view is in `state`, and returns the reason.
+fn await_state(weir: &Weir, view: &str, state: &str) -> String {
     eventually(|| match weir.json(&["view", "describe", view]) {
         view if view["state"] == state => Ok(view["reason"].as_str().unwrap().to_owned()),
         view => Err(view.to_string()),
     })
 }
 
-/// The JSON of a response that is neither "unavailable" nor a timeout.
+/// Sends a GET, retrying on 503 and 504, and returns the JSON body.
 fn get(weir: &Weir, path: &str) -> Value {
-    eventually(|| match ask(weir, &format!("GET {path}"), &[], "") {
+    eventually(|| match http(weir, &format!("GET {path}"), &[], "") {
         answer if matches!(answer.status, 503 | 504) => Err(answer.body),
         answer => Ok(answer.json()),
     })
 }
 
-/// All rows by key, including everything that the source has now.
+/// Returns all rows by key, after the view has caught up with its source.
 fn rows(weir: &Weir, view: &str) -> Value {
     rows_at(weir, &format!("/kv/{view}?fresh&limit=1000"))
 }
@@ -80,7 +80,7 @@ fn rows_at(weir: &Weir, path: &str) -> Value {
     )
 }
 
-/// Records for `weir produce -K =`: sale `n` is for shop `n % 7`, over `n` cents.
+/// Records for `weir produce -K =`: sale `n` is `n` cents at shop `n % 7`.
 fn sales(numbers: std::ops::Range<u64>) -> String {
     numbers
         .map(|n| format!("{n}={}\n", json!({"shop": format!("s{}", n % 7), "cents": n})))
@@ -172,7 +172,7 @@ fn a_view_has_the_latest_value_of_each_key_wherever_it_was_produced() {
     let console = std::io::read_to_string(console).unwrap();
     assert!(console.ends_with(&json!({"views": [listed]}).to_string()), "{console}");
 
-    let status = |path: &str| ask(&weir, &format!("GET /kv/{path}"), &[], "").status;
+    let status = |path: &str| http(&weir, &format!("GET /kv/{path}"), &[], "").status;
     assert_eq!(status("now/a?min_offset=1:1&timeout_ms=50"), 504);
     for path in [
         "now/a?min_offset=3:0",
@@ -183,7 +183,7 @@ fn a_view_has_the_latest_value_of_each_key_wherever_it_was_produced() {
         assert_eq!(status(path), 400, "{path}");
     }
 
-    assert!(refused(&weir, "view delete orders --yes").contains("not a view"));
+    assert!(run_err(&weir, "view delete orders --yes").contains("not a view"));
     run(&weir, "view delete now --yes");
     run(&weir, "view create now --from orders");
     assert_eq!(rows(&weir, "now"), json!({"a": {"n": 5}, "z": {"n": 6}}));
@@ -225,7 +225,7 @@ fn bad_definitions_and_all_writes_are_refused() {
         ("produce v -K =", "read-only"),
         ("kv put v k {}", "read-only"),
     ] {
-        let message = refused(&weir, command);
+        let message = run_err(&weir, command);
         assert!(message.contains(reason), "{command}: {message}");
     }
     for (request, body, reason) in [
@@ -237,7 +237,7 @@ fn bad_definitions_and_all_writes_are_refused() {
         ),
         ("POST /kv/v", r#"{"settings":{"weir.view":"{}"}}"#, "cannot be changed"),
     ] {
-        let answer = ask(&weir, request, &[], body);
+        let answer = http(&weir, request, &[], body);
         assert!(
             answer.status == 400 && answer.body.contains(reason),
             "{request}: {}",
@@ -245,8 +245,8 @@ fn bad_definitions_and_all_writes_are_refused() {
         );
     }
     let mut redis = Client::connect(&weir);
-    redis.ask("SELECT v");
-    assert!(redis.ask("SET k {}").contains("read-only"));
+    redis.call("SELECT v");
+    assert!(redis.call("SET k {}").contains("read-only"));
     assert_eq!(rows(&weir, "v"), json!({}));
 }
 
@@ -257,7 +257,7 @@ fn creating_a_view_needs_read_on_its_source() {
     let weir = Weir::open(tempfile::tempdir().unwrap(), &settings);
     run(&weir, "topic create t");
     run(&weir, "acl allow ANONYMOUS write topic:t");
-    assert!(refused(&weir, "view create v --from t").contains("Read on 't'"));
+    assert!(run_err(&weir, "view create v --from t").contains("Read on 't'"));
     run(&weir, "acl allow ANONYMOUS read topic:t");
     run(&weir, "view create v --from t");
 }
@@ -319,11 +319,11 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
     run(&weir, "topic create t");
     feed(&weir, "produce t -K =", "a={}\nb=oops\nc={}\n");
     run(&weir, "view create v --from t --on-error stop");
-    assert!(stopped(&weir, "v").starts_with("t-0 at offset 1: invalid record"));
+    assert!(await_stopped(&weir, "v").starts_with("t-0 at offset 1: invalid record"));
     let weir = restart(weir);
-    assert!(refused(&weir, "view wait v").contains("is stopped"));
+    assert!(run_err(&weir, "view wait v").contains("is stopped"));
     for path in ["GET /kv/v/a", "GET /kv/v?fresh"] {
-        let answer = ask(&weir, path, &[], "");
+        let answer = http(&weir, path, &[], "");
         assert!(
             answer.status == 503 && answer.body.contains("is stopped"),
             "{}",
@@ -332,7 +332,7 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
     }
     assert_eq!(rows_at(&weir, "/kv/v?follower"), json!({"a": {}}));
     let export = format!("kv export v {}", weir.data.path().join("v.jsonl").display());
-    assert!(refused(&weir, &export).contains("is stopped"));
+    assert!(run_err(&weir, &export).contains("is stopped"));
     let mut redis = Client::connect(&weir);
     redis.check(&[
         ("SELECT v", "+OK"),
@@ -341,14 +341,14 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
         ("DBSIZE", "view 'v' is stopped"),
     ]);
     assert_eq!(rows_at(&weir, "/kv/v?stale"), json!({"a": {}}));
-    let health = weir.say(&["cluster", "health", "--output", "json"]);
+    let health = weir.cli(&["cluster", "health", "--output", "json"]);
     assert!(
         health.code == Some(1) && health.out.contains("view_stopped"),
         "{}",
         health.out
     );
 
-    refused(&weir, "view resume v");
+    run_err(&weir, "view resume v");
     run(&weir, "view resume v --accept-loss");
     assert_eq!(rows(&weir, "v"), json!({"a": {}, "c": {}}));
     assert_eq!(wait(&weir, "v")["skipped"], 1);
@@ -356,8 +356,8 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
 
     run(&weir, "topic delete t --yes");
     run(&weir, "topic create t");
-    assert!(stopped(&weir, "v").contains("was deleted"));
-    assert!(refused(&weir, "view resume v --accept-loss").contains("create it again"));
+    assert!(await_stopped(&weir, "v").contains("was deleted"));
+    assert!(run_err(&weir, "view resume v --accept-loss").contains("create it again"));
 }
 
 #[test]
@@ -385,11 +385,11 @@ fn full_memory_pauses_a_view_and_retention_then_stops_it() {
         (&paused["lag_offsets"], &paused["skipped"]),
         (&json!(5_000 - read), &json!(0))
     );
-    assert_eq!(ask(&weir, "GET /kv/v/0", &[], "").status, 503);
+    assert_eq!(http(&weir, "GET /kv/v/0", &[], "").status, 503);
     assert_eq!(get(&weir, "/kv/v/0?stale")["cents"], 0);
 
     run(&weir, "config set retention.ms=1 --topic sales --yes");
-    assert!(stopped(&weir, "v").contains("to 4999 were deleted"));
+    assert!(await_stopped(&weir, "v").contains("to 4999 were deleted"));
 }
 
 #[tokio::test]
@@ -460,14 +460,14 @@ fn values_with_a_registered_schema_become_json() {
 }
 
 #[test]
-fn a_state_that_no_longer_fits_is_released() {
+fn view_state_over_memory_limit_is_released() {
     let weir = Weir::start();
     run(&weir, "topic create sales");
     feed(&weir, "produce sales -K =", &sales(0..12_000));
     run(&weir, "view create v --from sales --group-by cents --sum cents");
     wait(&weir, "v");
     let weir = Weir::open(kill(weir), &["--set", "weir.tables.memory.bytes=200000"]);
-    assert!(reason_of(&weir, "v", "paused").contains("weir.tables.memory.bytes"));
+    assert!(await_state(&weir, "v", "paused").contains("weir.tables.memory.bytes"));
     run(&weir, "kv create other -p 1");
     run(&weir, "kv put other k {}");
 }

@@ -28,9 +28,9 @@ impl Cluster {
         }
     }
 
-    /// Returns when the broker is ready, which needs the others.
+    /// Blocks until the broker is ready, which requires the other brokers to be running.
     fn start(&self, id: u64, data: TempDir) -> Weir {
-        Weir::start_as(data, |command| {
+        Weir::start_with(data, |command| {
             command.args([
                 "--log",
                 "error",
@@ -46,7 +46,7 @@ impl Cluster {
 
 fn leader_with_full_isr(weir: &Weir) -> u64 {
     wait_for("three in-sync replicas", || {
-        let output = weir.say(&["topic", "describe", "events", "--output", "json"]).out;
+        let output = weir.cli(&["topic", "describe", "events", "--output", "json"]).out;
         let partition = &serde_json::from_str::<Value>(&output).ok()?[0]["partitions"][0];
         let is_in_sync = partition["isr"].as_array()?.len() == 3;
         partition["leader"].as_u64().filter(|_| is_in_sync)
@@ -61,7 +61,7 @@ fn failover_keeps_acknowledged_records() {
         starting.map(|thread| thread.join().unwrap())
     }));
     wait_for("three registered brokers", || {
-        let created = brokers[&1].say(&[
+        let created = brokers[&1].cli(&[
             "topic",
             "create",
             "events",

@@ -4,11 +4,11 @@ use std::process::Stdio;
 
 use tempfile::{TempDir, tempdir};
 
-use crate::starter::{Weir, weir, word};
+use crate::starter::{Weir, ready_field, weir};
 use crate::{http, kill, records, run, wait_for};
 
 fn start(data: TempDir) -> Weir {
-    Weir::start_as(data, |command| {
+    Weir::start_with(data, |command| {
         command.args(["--log", "error"]);
     })
 }
@@ -92,7 +92,7 @@ fn ephemeral_data_is_removed_after_a_kill() {
     command.stderr(Stdio::null());
     let weir = Weir::spawn(command, parent);
     run(&weir, "topic create events", "");
-    let data = std::path::PathBuf::from(word(&weir.ready, "data="));
+    let data = std::path::PathBuf::from(ready_field(&weir.ready, "data="));
     assert!(data.exists());
     let _parent = kill(weir);
     wait_for("the removal", || (!data.exists()).then_some(()));
@@ -111,7 +111,7 @@ fn bench_measures_a_broker() {
 #[test]
 fn only_the_quick_build_recommends_release() {
     let log = tempfile::NamedTempFile::new().unwrap();
-    let mut weir = Weir::start_as(tempdir().unwrap(), |command| {
+    let mut weir = Weir::start_with(tempdir().unwrap(), |command| {
         command.args(["--log", "info"]).stderr(log.reopen().unwrap());
     });
     assert_eq!(weir.stop(), Some(0));

@@ -17,7 +17,7 @@ pub struct Store(Database);
 impl Store {
     pub fn open(dir: &Path) -> Result<Self> {
         let db = Database::create(dir.join("redb"))?;
-        // Who reads before anybody has written finds a table.
+        // Create the table, so that a read before the first write does not fail.
         let write = db.begin_write()?;
         write.open_table(ROWS)?;
         write.commit()?;

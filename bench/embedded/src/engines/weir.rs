@@ -21,7 +21,7 @@ pub struct Indexed {
     note: String,
 }
 
-/// The same without any.
+/// The same row without indexes.
 #[derive(Collection, Serialize, Deserialize)]
 #[collection("plain")]
 pub struct Plain {

@@ -24,7 +24,7 @@ fn partition() -> (TempDir, Partition) {
 }
 
 #[test]
-fn batches_get_offsets_one_after_the_other() {
+fn append_assigns_consecutive_offsets() {
     let (_directory, partition) = partition();
     assert_eq!(partition.append(&mut batch(3, 100)).unwrap(), 0);
     assert_eq!(partition.append(&mut [batch(2, 80), batch(1, 61)].concat()).unwrap(), 3);
@@ -56,13 +56,13 @@ fn assigning_offsets_checks_batches_and_stores_nothing() {
 }
 
 #[test]
-fn a_fetch_is_of_whole_batches() {
+fn fetch_returns_only_whole_batches() {
     let (_directory, partition) = partition();
     for _ in 0..3 {
         partition.append(&mut batch(10, 100)).unwrap();
     }
     let found = |offset, limit, at_least_one| {
-        let Found { position, length, .. } = partition.find(offset, limit, at_least_one);
+        let LogSlice { position, length, .. } = partition.find(offset, limit, at_least_one);
         (position, length)
     };
     assert_eq!(found(0, 1000, true), (0, 300));
@@ -109,7 +109,7 @@ fn corrupt_batches_change_nothing() {
 }
 
 #[test]
-fn a_long_poll_ends_with_an_append_or_its_time() {
+fn long_poll_ends_on_append_or_timeout() {
     let (_directory, partition) = partition();
     partition.wait_past(0, Instant::now() + Duration::from_millis(5));
     std::thread::scope(|scope| {

@@ -9,9 +9,9 @@ use rustix::io::Result;
 use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime};
 
 use super::connection::Connection;
-use super::engine::{Ready, WAIT, timespec};
+use super::engine::{POLL_TIMEOUT, Ready, timespec};
 
-/// Events that one wait returns.
+/// Maximum events per `epoll_wait`.
 const EVENTS: usize = 256;
 /// The timer's token. A connection's is its index.
 const TIMER: u64 = u64::MAX;
@@ -24,7 +24,7 @@ pub(super) struct Poller {
 
 impl Poller {
     pub(super) fn new(connections: &[Connection]) -> Result<Self> {
-        // Without it each wait ends up to 50 µs late.
+        // With the default timer slack, each wait ends up to 50 µs late.
         let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         for (index, connection) in connections.iter().enumerate() {
@@ -40,15 +40,15 @@ impl Poller {
         Ok(Poller { epoll, timer, events })
     }
 
-    /// Applies a change of [`Connection::waits_for_room`].
+    /// Applies a change of [`Connection::wants_write`].
     pub(super) fn update(&self, index: usize, connection: &Connection) -> Result<()> {
         let mut flags = EventFlags::IN;
-        flags.set(EventFlags::OUT, connection.waits_for_room);
+        flags.set(EventFlags::OUT, connection.wants_write);
         let token = EventData::new_u64(index as u64);
         epoll::modify(&self.epoll, connection.stream.socket(), token, flags)
     }
 
-    /// Waits until a connection is ready or a request is `due`, at most for [`WAIT`].
+    /// Waits until a connection is ready or a request is `due`, at most for [`POLL_TIMEOUT`].
     pub(super) fn wait(&mut self, _: &[Connection], due: Option<Instant>, ready: &mut Vec<Ready>) -> Result<()> {
         if let Some(due) = due {
             let left = due.saturating_duration_since(Instant::now());
@@ -60,7 +60,11 @@ impl Poller {
             // This also clears the last expiration.
             timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
         }
-        epoll::wait(&self.epoll, spare_capacity(&mut self.events), Some(&timespec(WAIT)))?;
+        epoll::wait(
+            &self.epoll,
+            spare_capacity(&mut self.events),
+            Some(&timespec(POLL_TIMEOUT)),
+        )?;
         let sockets = self.events.drain(..).filter(|event| event.data.u64() != TIMER);
         ready.extend(sockets.map(|Event { flags, data, .. }| Ready {
             index: data.u64() as usize,

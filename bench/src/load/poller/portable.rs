@@ -8,7 +8,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Result;
 
 use super::connection::Connection;
-use super::engine::{Ready, WAIT, timespec};
+use super::engine::{POLL_TIMEOUT, Ready, timespec};
 
 /// Has no state: every wait passes all sockets to the kernel.
 pub(super) struct Poller;
@@ -22,7 +22,7 @@ impl Poller {
         Ok(())
     }
 
-    /// Waits until a connection is ready or a request is `due`, at most for [`WAIT`].
+    /// Waits until a connection is ready or a request is `due`, at most for [`POLL_TIMEOUT`].
     pub(super) fn wait(
         &mut self,
         connections: &[Connection],
@@ -30,7 +30,9 @@ impl Poller {
         ready: &mut Vec<Ready>,
     ) -> Result<()> {
         let mut sockets: Vec<_> = connections.iter().map(interest).collect();
-        let left = due.map_or(WAIT, |due| due.saturating_duration_since(Instant::now()).min(WAIT));
+        let left = due.map_or(POLL_TIMEOUT, |due| {
+            due.saturating_duration_since(Instant::now()).min(POLL_TIMEOUT)
+        });
         let rounded_down = Duration::from_millis(left.as_millis() as u64);
         if poll(&mut sockets, Some(&timespec(rounded_down)))? == 0 {
             std::thread::yield_now();
@@ -48,6 +50,6 @@ impl Poller {
 
 fn interest(connection: &Connection) -> PollFd<'_> {
     let mut flags = PollFlags::IN;
-    flags.set(PollFlags::OUT, connection.waits_for_room);
+    flags.set(PollFlags::OUT, connection.wants_write);
     PollFd::new(connection.stream.socket(), flags)
 }

@@ -1,4 +1,4 @@
-//! Puts by etcd's gRPC: one message that is sent and one that is answered, each a stream of HTTP/2.
+//! A minimal gRPC client for etcd's `Put`, with one HTTP/2 stream per call.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::SendRequest;
@@ -41,7 +41,7 @@ impl Etcd {
             let length = data?.len();
             body.flow_control().release_capacity(length)?;
         }
-        // Where there is no message, the head says how it went.
+        // A response without a body has its status in the headers instead of the trailers.
         let said = body.trailers().await?.unwrap_or(head);
         match said.get("grpc-status").is_some_and(|status| status == "0") {
             true => Ok(()),
@@ -50,11 +50,11 @@ impl Etcd {
     }
 }
 
-/// A `PutRequest`, whose first field is the key and whose second one the value, behind a mark that it is not compressed and its length.
+/// Encodes a gRPC frame (compression flag and length) with a `PutRequest`: field 1 is the key, field 2 the value.
 fn message(key: &[u8], value: &[u8]) -> Result<Bytes> {
     let mut fields = BytesMut::new();
     for (tag, field) in [(0x0a, key), (0x12, value)] {
-        // Longer ones would have a length of several bytes.
+        // Longer fields would need a multi-byte varint.
         let length = u8::try_from(field.len()).ok().filter(|length| *length < 0x80);
         fields.put_u8(tag);
         fields.put_u8(length.ok_or("a field is too long")?);

@@ -1,4 +1,4 @@
-//! Puts by HTTP and by Redis' protocol.
+//! Puts over HTTP and the Redis protocol.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use crate::measure::Result;
 
-/// The table that is written to by HTTP.
+/// The table for HTTP puts.
 pub const TOPIC: &str = "puts";
 
 #[derive(Clone, Copy)]
@@ -16,7 +16,7 @@ pub enum Protocol {
     Redis,
 }
 
-/// A connection, which has one request at a time.
+/// A connection with at most one request in flight.
 pub struct Plain {
     stream: TcpStream,
     protocol: Protocol,
@@ -68,7 +68,7 @@ impl Plain {
 }
 
 impl Protocol {
-    /// How the answer to a put begins that was done.
+    /// The prefix of a successful response.
     fn good(self) -> &'static [u8] {
         match self {
             Protocol::Http => b"HTTP/1.1 2",

@@ -19,7 +19,7 @@ async fn find_coordinator(node: &TestNode) -> i16 {
     node.call(6, &request).await.coordinators[0].error_code
 }
 
-/// Appends a batch to the groups' partition as only the broker itself may.
+/// Appends a batch directly to `__consumer_offsets`, which clients cannot do.
 async fn append(node: &TestNode) {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(0, Some(b"\0\x01\0\x01g\0\x01t\0\0\0\0"), None, &[]);
@@ -32,7 +32,7 @@ async fn append(node: &TestNode) {
 }
 
 #[tokio::test]
-async fn groups_that_cannot_be_loaded_are_listed() {
+async fn reports_offsets_partition_that_fails_to_load() {
     let node = TestNode::start(PROPERTIES);
     assert_eq!(find_coordinator(&node).await, 0);
     assert_eq!(report(&node), ReadinessReport::default());
@@ -57,7 +57,7 @@ async fn groups_that_cannot_be_loaded_are_listed() {
 }
 
 #[test]
-fn groups_that_are_being_loaded_are_waited_for() {
+fn not_ready_while_groups_are_loading() {
     let mut report = ReadinessReport::default();
     let lost = Service::Closed("it is damaged".into());
     add_coordinators::<group::Shard>(&mut report, vec![(3, lost.clone()), (4, Service::Loading)]);

@@ -8,13 +8,12 @@ async fn listen(address: &str) -> Sockets {
         .unwrap()
 }
 
-/// Whether this machine has IPv6, without which there is one socket less.
 fn has_ipv6() -> bool {
     std::net::TcpListener::bind("[::1]:0").is_ok()
 }
 
 #[tokio::test]
-async fn every_address_and_localhost_are_served_in_both_families_on_one_port() {
+async fn wildcard_and_localhost_bind_ipv4_and_ipv6_on_one_port() {
     for (address, first) in [
         (":0", "0.0.0.0"),
         ("0.0.0.0:0", "0.0.0.0"),
@@ -32,7 +31,7 @@ async fn every_address_and_localhost_are_served_in_both_families_on_one_port() {
 }
 
 #[tokio::test]
-async fn one_address_is_one_socket() {
+async fn explicit_address_binds_one_socket_and_reports_conflicts() {
     let sockets = listen("127.0.0.1:0").await;
     assert_eq!(sockets.listeners.len(), 1);
     let port = sockets.address.port();
@@ -51,7 +50,7 @@ async fn one_address_is_one_socket() {
         "{said}"
     );
     if has_ipv6() {
-        // Every address includes the taken one.
+        // The wildcard address conflicts with the bound one.
         bind(
             &HostPort {
                 host: String::new(),
@@ -66,9 +65,9 @@ async fn one_address_is_one_socket() {
 }
 
 #[test]
-fn an_address_that_is_not_here_is_passed_over() {
+fn skips_non_local_address() {
     let here = "127.0.0.1:0".parse().unwrap();
-    // Of a range for documentation, which no machine has.
+    // An address reserved for documentation, which no machine has.
     let elsewhere = "192.0.2.1:0".parse().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()

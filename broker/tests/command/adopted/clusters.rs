@@ -8,13 +8,13 @@ use tempfile::TempDir;
 
 use super::kafka::Batch::Plain;
 use super::kafka::{Kafka, migration, topic};
-use super::{adopt, assert_refused, eventually, succeeded};
-use crate::starter::{Said, said, serve, weir};
+use super::{adopt, assert_refused, eventually, success_json};
+use crate::starter::{CliOutput, captured, serve, weir};
 
 /// Three nodes, each with a directory named by its id.
 struct Cluster {
     home: TempDir,
-    /// Tells its addresses from those of other clusters.
+    /// Makes this cluster's loopback addresses unique among the tests.
     number: u8,
     nodes: [Option<Child>; 3],
 }
@@ -59,7 +59,7 @@ impl Cluster {
 
     fn kill(&mut self, node: usize) {
         if let Some(mut process) = self.nodes[node - 1].take() {
-            // It may have ended.
+            // The process may have exited already.
             _ = process.kill();
             _ = process.wait();
         }
@@ -69,17 +69,17 @@ impl Cluster {
         std::fs::read_to_string(self.dir(format!("{node}.log"))).unwrap_or_default()
     }
 
-    /// Asks node 1.
-    fn say(&self, args: &[&str]) -> Said {
+    /// Runs a CLI command against node 1.
+    fn cli(&self, args: &[&str]) -> CliOutput {
         let bootstrap = format!("{}:9392", self.host(1));
-        said(weir().env("WEIR_BOOTSTRAP", bootstrap).args(args).output().unwrap())
+        captured(weir().env("WEIR_BOOTSTRAP", bootstrap).args(args).output().unwrap())
     }
 
-    /// Retries until it succeeds.
+    /// Retries a CLI command until it succeeds.
     fn ok(&self, args: &[&str]) -> String {
         let mut out = None;
         eventually(&args.join(" "), || {
-            out = Some(self.say(args)).filter(|said| said.code == Some(0));
+            out = Some(self.cli(args)).filter(|said| said.code == Some(0));
             out.is_some()
         });
         out.unwrap().out
@@ -123,16 +123,16 @@ impl Drop for Cluster {
 
 const RECORDS: [&str; 6] = ["0 0 a", "0 1 b", "0 2 c", "1 0 d", "1 1 e", "2 0 f"];
 
-/// Node 2 leads partition 0, of which node 1 lacks the end, and node 3 has records of an earlier leader.
+/// Node 2 leads partition 0. Node 1 lacks the log's tail, and node 3 has divergent records from an earlier leader.
 fn kafka_cluster() -> [Kafka; 3] {
     let metadata = topic("t", 77, &[(&[3, 1, 2], &[2, 1]), (&[3, 1], &[3, 1]), (&[1], &[1])]);
     let mut nodes = [1, 2, 3].map(|node| Kafka::new(node, &metadata));
-    nodes[0].log("t", 0, &[&[Plain("a"), Plain("b")]]);
-    nodes[1].log("t", 0, &[&[Plain("a")], &[Plain("b")], &[Plain("c")]]);
-    nodes[2].log("t", 0, &[&[Plain("a"), Plain("x"), Plain("y"), Plain("z")]]);
-    nodes[0].log("t", 1, &[&[Plain("d")]]);
-    nodes[2].log("t", 1, &[&[Plain("d")], &[Plain("e")]]);
-    nodes[0].log("t", 2, &[&[Plain("f")]]);
+    nodes[0].write_log("t", 0, &[&[Plain("a"), Plain("b")]]);
+    nodes[1].write_log("t", 0, &[&[Plain("a")], &[Plain("b")], &[Plain("c")]]);
+    nodes[2].write_log("t", 0, &[&[Plain("a"), Plain("x"), Plain("y"), Plain("z")]]);
+    nodes[0].write_log("t", 1, &[&[Plain("d")]]);
+    nodes[2].write_log("t", 1, &[&[Plain("d")], &[Plain("e")]]);
+    nodes[0].write_log("t", 2, &[&[Plain("f")]]);
     nodes[1].set_metadata(&[metadata, migration(0)].concat());
     nodes
 }
@@ -141,32 +141,32 @@ fn kafka_cluster() -> [Kafka; 3] {
 fn a_cluster_is_adopted_backed_up_and_restored_broker_by_broker() {
     let (kafka, mut cluster) = (kafka_cluster(), Cluster::new(0));
     let all = ["--brokers", "1,2,3", "--from", kafka[1].path().to_str().unwrap()];
-    let adopted = [1, 2, 3].map(|node| succeeded(&adopt(&kafka[node - 1], &cluster.dir(node), &all)));
+    let adopted = [1, 2, 3].map(|node| success_json(&adopt(&kafka[node - 1], &cluster.dir(node), &all)));
     assert!(adopted.iter().all(|it| it["fingerprint"] == adopted[0]["fingerprint"]));
     assert_eq!([1, 2, 3].map(|node| cluster.partitions_on(node)), [[2], [0], [1]]);
     for node in [1, 2] {
         let mut alone = serve(&cluster.dir(node));
         assert_refused(
-            &said(alone.args(["--node-id", &node.to_string()]).output().unwrap()),
+            &captured(alone.args(["--node-id", &node.to_string()]).output().unwrap()),
             "--cluster",
         );
     }
 
     cluster.start(1);
     cluster.start(2);
-    // Node 3 is not admitted without its data, nor with what it has adopted from its own, older metadata.
+    // Node 3 is rejected with an empty directory, and with one converted from its own stale metadata.
     let stale = cluster.dir("stale");
-    succeeded(&adopt(&kafka[2], &stale, &all[..2]));
+    success_json(&adopt(&kafka[2], &stale, &all[..2]));
     for (data, reason) in [
         (cluster.dir("empty"), "data directory is empty"),
         (stale, "from other input"),
     ] {
-        assert_refused(&said(cluster.command(3, &data).output().unwrap()), reason);
+        assert_refused(&captured(cluster.command(3, &data).output().unwrap()), reason);
     }
     eventually("node 2 waits for node 3", || {
         cluster.log(2).contains("waiting for brokers")
     });
-    assert_ne!(cluster.say(&["topic", "list", "--timeout", "1"]).code, Some(0));
+    assert_ne!(cluster.cli(&["topic", "list", "--timeout", "1"]).code, Some(0));
     cluster.kill(2);
     cluster.start(2);
     cluster.start(3);
@@ -194,7 +194,7 @@ fn a_cluster_is_adopted_backed_up_and_restored_broker_by_broker() {
             .args(&all[..2])
             .arg("--output=json");
         command.args(["--node-id", &node.to_string(), "--data-dir"]);
-        succeeded(&said(command.arg(restored.dir(node)).output().unwrap()));
+        success_json(&captured(command.arg(restored.dir(node)).output().unwrap()));
     }
     let shares = [1, 2, 3].map(|node| restored.partitions_on(node));
     assert_eq!(shares, [vec![2], vec![], vec![0, 1]]);
@@ -235,11 +235,11 @@ fn a_corrupt_adopted_segment_is_not_replicated() {
     let metadata = topic("t", 77, &[(&[1, 2], &[1, 2]), (&[1, 2], &[1, 2])]);
     let (mut kafka, mut cluster) = ([1, 2].map(|node| Kafka::new(node, &metadata)), Cluster::new(2));
     for index in 0..2 {
-        kafka[0].log("t", index, &[&[Plain("a"), Plain("b")], &[Plain("c")]]);
+        kafka[0].write_log("t", index, &[&[Plain("a"), Plain("b")], &[Plain("c")]]);
     }
     kafka[0].corrupt("t-0", 0);
     for node in [1, 2] {
-        succeeded(&adopt(&kafka[node - 1], &cluster.dir(node), &["--brokers", "1,2"]));
+        success_json(&adopt(&kafka[node - 1], &cluster.dir(node), &["--brokers", "1,2"]));
     }
     // Node 3 is new, and starts empty.
     (1..=3).for_each(|node| cluster.start(node));
@@ -247,7 +247,7 @@ fn a_corrupt_adopted_segment_is_not_replicated() {
         |index| std::fs::metadata(cluster.dir(format!("2/t-{index}/{:020}.log", 0))).is_ok_and(|it| it.len() > 0);
     eventually("the intact partition is copied", || copied(1));
     eventually("the corruption is reported", || {
-        let health = cluster.say(&["cluster", "health"]).out;
+        let health = cluster.cli(&["cluster", "health"]).out;
         health.contains("t-0") && health.contains("damaged")
     });
     assert!(!copied(0));

@@ -1,4 +1,4 @@
-//! Writes the directory of a Kafka broker that has shut down cleanly. The suite `adopt` of `compat-tests` has those of Kafka itself.
+//! Writes a fake data directory of a cleanly stopped Kafka broker. The `adopt` suite in `compat-tests` uses real ones.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,16 +17,16 @@ const EPOCH: i32 = 3;
 #[derive(Clone, Copy)]
 pub(super) enum Batch<'a> {
     Plain(&'a str),
-    /// In a transaction of this producer.
-    Of(i64, &'a str),
+    /// A transactional record: producer id and value.
+    Txn(i64, &'a str),
     Abort(i64),
     Commit(i64),
 }
 
 pub(super) struct Kafka {
     dir: TempDir,
-    /// The lines of its offset checkpoints.
-    ends: Vec<String>,
+    /// The lines of the offset checkpoint files.
+    checkpoints: Vec<String>,
 }
 
 /// The records of a topic whose partitions have these replicas and in-sync replicas. The first in-sync replica leads.
@@ -50,7 +50,7 @@ fn now_ms() -> i64 {
 }
 
 impl Batch<'_> {
-    fn at(self, offset: i64) -> Vec<u8> {
+    fn encode_at(self, offset: i64) -> Vec<u8> {
         let marker = |producer_id, commits| {
             let marker = Marker {
                 producer_id,
@@ -65,7 +65,7 @@ impl Batch<'_> {
         let new = BatchBuilder::new(Codec::None);
         let mut bytes = match self {
             Batch::Plain(value) => build(new, value),
-            Batch::Of(producer, value) => build(new.producer(producer, 0, 0).transactional(), value),
+            Batch::Txn(producer, value) => build(new.producer(producer, 0, 0).transactional(), value),
             Batch::Abort(producer) => marker(producer, false),
             Batch::Commit(producer) => marker(producer, true),
         }
@@ -80,7 +80,7 @@ impl Kafka {
     pub(super) fn new(node: i32, metadata: &[Vec<u8>]) -> Self {
         let kafka = Kafka {
             dir: tempfile::tempdir().unwrap(),
-            ends: Vec::new(),
+            checkpoints: Vec::new(),
         };
         kafka.write(
             "meta.properties",
@@ -111,14 +111,14 @@ impl Kafka {
     }
 
     /// Writes a partition's segments, with the files that Kafka keeps beside them.
-    pub(super) fn log(&mut self, topic: &str, index: i32, segments: &[&[Batch<'_>]]) {
+    pub(super) fn write_log(&mut self, topic: &str, index: i32, segments: &[&[Batch<'_>]]) {
         let (mut end, mut producers) = (0, ProducerStates::new(100));
         let mut finder = storage::txn_index::Finder::default();
         let name = |offset: i64, suffix: &str| format!("{topic}-{index}/{offset:020}.{suffix}");
         for batches in segments {
             let (base, mut bytes, mut aborted) = (end, Vec::new(), Vec::new());
             for batch in *batches {
-                let batch = batch.at(end);
+                let batch = batch.encode_at(end);
                 let header = BatchHeader::parse(&batch).unwrap();
                 let marker = Marker::read(&header, &batch);
                 producers.record_with(&header, marker, now_ms());
@@ -137,9 +137,9 @@ impl Kafka {
             &format!("{topic}-{index}/leader-epoch-checkpoint"),
             format!("0\n1\n{EPOCH} 0\n"),
         );
-        self.ends.push(format!("{topic} {index} {end}\n"));
+        self.checkpoints.push(format!("{topic} {index} {end}\n"));
         for kind in ["recovery-point", "replication"] {
-            let lines = format!("0\n{}\n{}", self.ends.len(), self.ends.concat());
+            let lines = format!("0\n{}\n{}", self.checkpoints.len(), self.checkpoints.concat());
             self.write(&format!("{kind}-offset-checkpoint"), lines);
         }
     }

@@ -1,4 +1,4 @@
-//! `weir adopt`, and the broker that starts on its result.
+//! `weir adopt`, and starting a broker on the converted directory.
 
 mod clusters;
 mod kafka;
@@ -8,25 +8,25 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::starter::{Said, Weir, log, said, weir};
-use kafka::Batch::{Abort, Commit, Of, Plain};
+use crate::starter::{CliOutput, Weir, captured, log, weir};
+use kafka::Batch::{Abort, Commit, Plain, Txn};
 use kafka::{Kafka, migration, topic};
 
 const NO_SCRUB: [&str; 2] = ["--set", "weir.scrub.bytes.per.second=0"];
 
-fn adopt(kafka: &Kafka, data: &Path, more: &[&str]) -> Said {
+fn adopt(kafka: &Kafka, data: &Path, more: &[&str]) -> CliOutput {
     let mut command = weir();
     command.arg("adopt").arg(kafka.path()).arg("--data-dir").arg(data);
-    said(command.args(["--output", "json"]).args(more).output().unwrap())
+    captured(command.args(["--output", "json"]).args(more).output().unwrap())
 }
 
-fn succeeded(said: &Said) -> Value {
+fn success_json(said: &CliOutput) -> Value {
     assert_eq!(said.code, Some(0), "{}{}", said.out, said.err);
     serde_json::from_str(&said.out).unwrap()
 }
 
 #[track_caller]
-fn assert_refused(said: &Said, reason: &str) {
+fn assert_refused(said: &CliOutput, reason: &str) {
     let text = format!("{}{}", said.out, said.err);
     assert!(
         said.code.is_some_and(|code| code != 0) && text.contains(reason),
@@ -43,19 +43,23 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-fn alone() -> Vec<Vec<u8>> {
+fn single_replica_topic() -> Vec<Vec<u8>> {
     topic("t", 77, &[(&[1], &[1])])
 }
 
 #[test]
-fn a_kafka_that_used_zookeeper_is_adopted_once_its_migration_is_finalized() {
+fn adopts_zookeeper_cluster_only_after_finalized_migration() {
     let data = tempfile::tempdir().unwrap();
     // The migration copies the metadata in one transaction.
     let (begin, end) = (vec![vec![1, 23, 0, 0]], vec![vec![1, 24, 0, 0]]);
-    let stages = [migration(2), [begin, alone(), migration(1), end].concat(), migration(3)];
+    let stages = [
+        migration(2),
+        [begin, single_replica_topic(), migration(1), end].concat(),
+        migration(3),
+    ];
     let mut kafka = Kafka::new(1, &stages[0]);
     kafka.write("meta.properties", "version=0\nbroker.id=1\ncluster.id=shop\n");
-    kafka.log("t", 0, &[&[Plain("old")]]);
+    kafka.write_log("t", 0, &[&[Plain("old")]]);
     assert_refused(&adopt(&kafka, data.path(), &[]), "is not finalized");
     kafka.set_metadata(&stages[..2].concat());
     assert_refused(&adopt(&kafka, data.path(), &[]), "is not finalized");
@@ -63,24 +67,24 @@ fn a_kafka_that_used_zookeeper_is_adopted_once_its_migration_is_finalized() {
     assert_refused(&adopt(&kafka, data.path(), &[]), "ZooKeeper-based Kafka");
 
     kafka.set_metadata(&stages.concat());
-    assert_eq!(succeeded(&adopt(&kafka, data.path(), &[]))["node_id"], 1);
+    assert_eq!(success_json(&adopt(&kafka, data.path(), &[]))["node_id"], 1);
     assert_eq!(Weir::open(data, &[]).ok(&["consume", "t", "-e"], ""), "old\n");
 }
 
 #[test]
 fn closed_segments_are_verified_by_the_broker_and_keep_their_transactions() {
-    let mut kafka = Kafka::new(1, &alone());
+    let mut kafka = Kafka::new(1, &single_replica_topic());
     // Transaction 1 is aborted in a later closed segment, and transaction 3 in the active one.
     let segments: [&[_]; 4] = [
-        &[Plain("a"), Of(1, "x")],
-        &[Of(2, "b"), Abort(1), Of(3, "y")],
+        &[Plain("a"), Txn(1, "x")],
+        &[Txn(2, "b"), Abort(1), Txn(3, "y")],
         &[Commit(2), Plain("c")],
         &[Abort(3), Plain("d")],
     ];
-    kafka.log("t", 0, &segments);
+    kafka.write_log("t", 0, &segments);
     for verifies in [true, false] {
         let data = tempfile::tempdir().unwrap();
-        let adopted = succeeded(&adopt(&kafka, data.path(), if verifies { &["--verify"] } else { &[] }));
+        let adopted = success_json(&adopt(&kafka, data.path(), if verifies { &["--verify"] } else { &[] }));
         assert_eq!(adopted["written"]["unverified_bytes"] == 0, verifies, "{adopted}");
         let verified = data.path().join("t-0/verified-offset");
         let mut weir = Weir::open(data, &[]);
@@ -102,21 +106,21 @@ fn closed_segments_are_verified_by_the_broker_and_keep_their_transactions() {
 
 #[test]
 fn corruption_in_a_closed_segment_is_reported_and_never_served() {
-    let mut kafka = Kafka::new(1, &alone());
-    kafka.log("t", 0, &[&[Plain("a")], &[Plain("b"), Plain("c")], &[Plain("d")]]);
+    let mut kafka = Kafka::new(1, &single_replica_topic());
+    kafka.write_log("t", 0, &[&[Plain("a")], &[Plain("b"), Plain("c")], &[Plain("d")]]);
     kafka.corrupt("t-0", 1);
-    // Found by the scrubber, and by a consumer that comes first.
+    // The corruption is found either by the scrubber or by the first consumer.
     for scrubs in [true, false] {
         let data = tempfile::tempdir().unwrap();
         assert_refused(&adopt(&kafka, data.path(), &["--verify"]), "is corrupt");
-        succeeded(&adopt(&kafka, data.path(), &[]));
+        success_json(&adopt(&kafka, data.path(), &[]));
         assert_refused(&log(&["verify"], data.path()), "is damaged at byte");
         let weir = Weir::open(data, if scrubs { &[] } else { &NO_SCRUB });
         let is_reported = || weir.metrics().contains("\nweir_partitions_out_of_service 1\n");
         if scrubs {
             eventually("the scrubber reports it", is_reported);
         }
-        let read = weir.say(&["consume", "t", "-e"]);
+        let read = weir.cli(&["consume", "t", "-e"]);
         assert_eq!((read.out.as_str(), read.code), ("a\n", Some(1)), "{}", read.err);
         eventually("it is reported", is_reported);
     }

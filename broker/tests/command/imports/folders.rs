@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{assert_has, import, rows};
+use super::{assert_contains, import, rows};
 use crate::starter::Weir;
 
 fn write(root: &Path, path: &str, bytes: impl AsRef<[u8]>) {
@@ -14,7 +14,7 @@ fn write(root: &Path, path: &str, bytes: impl AsRef<[u8]>) {
     fs::write(path, bytes).unwrap();
 }
 
-/// These fields of each row, in the order of the keys.
+/// Returns the named fields of each row, ordered by key.
 fn fields(weir: &Weir, table: &str, names: &[&str]) -> Vec<Value> {
     let fields = |row: &String| {
         let row: Value = serde_json::from_str(row).unwrap();
@@ -24,10 +24,10 @@ fn fields(weir: &Weir, table: &str, names: &[&str]) -> Vec<Value> {
 }
 
 #[test]
-fn a_partitioned_folder_is_one_input() {
+fn imports_hive_partitioned_parquet_folder() {
     let (weir, folder) = (Weir::start(), tempfile::tempdir().unwrap());
     let (root, name) = (folder.path(), folder.path().to_str().unwrap());
-    assert_has(&import(&weir, &["t", name], "", 1), "has no Parquet files");
+    assert_contains(&import(&weir, &["t", name], "", 1), "has no Parquet files");
     weir.ok(&["topic", "create", "source", "-p", "1"], "");
     weir.ok(&["produce", "source"], "{\"id\":1}\n");
     let parquet = weir
@@ -49,15 +49,15 @@ fn a_partitioned_folder_is_one_input() {
     }
 
     let said = import(&weir, &["t", name, "--key", "year,id"], "", 0);
-    assert_has(&said, "read 2 files; ignored \"_SUCCESS\"");
-    assert_has(&said, "both files and folder names have \"id\"");
+    assert_contains(&said, "read 2 files; ignored \"_SUCCESS\"");
+    assert_contains(&said, "both files and folder names have \"id\"");
     assert_eq!(
         fields(&weir, "t", &["id", "year", "month", "city"]),
         [json!([1, 2024, "01", "São Paulo"]), json!([1, 2025, "10", null])]
     );
     import(&weir, &["last", name, "--key", "id", "--text", "year"], "", 0);
     assert_eq!(fields(&weir, "last", &["year"]), [json!(["2025"])]);
-    // The two files are identical, but their rows are not the same rows.
+    // The two files are identical, but their rows get different generated keys.
     for _ in 0..2 {
         import(&weir, &["generated", name, "--generate-key"], "", 0);
         assert_eq!(rows(&weir, "generated").len(), 2);
@@ -65,10 +65,10 @@ fn a_partitioned_folder_is_one_input() {
 
     write(root, "year=2026/cut.parquet", &parquet[..parquet.len() / 2]);
     let refused = || import(&weir, &["none", name, "--key", "id"], "", 1);
-    assert_has(&refused(), "year=2026/cut.parquet: the Parquet footer is missing");
+    assert_contains(&refused(), "year=2026/cut.parquet: the Parquet footer is missing");
     weir.ok(&["kv", "export", "t", &format!("{name}/year=2026/cut.parquet")], "");
-    assert_has(&refused(), "not parts of one export");
+    assert_contains(&refused(), "not parts of one export");
     write(root, "_delta_log/0.json", "{}");
-    assert_has(&refused(), "Delta Lake");
+    assert_contains(&refused(), "Delta Lake");
     assert!(!weir.ok(&["topic", "list"], "").contains("none"));
 }

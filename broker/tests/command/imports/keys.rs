@@ -1,10 +1,10 @@
 //! Imports with nested and generated keys.
 
-use super::{assert_has, import, rows};
+use super::{assert_contains, import, rows};
 use crate::starter::Weir;
 
 #[test]
-fn a_key_can_be_nested_and_a_column_with_a_dot_wins() {
+fn key_path_can_be_nested_and_literal_dotted_column_wins() {
     let weir = Weir::start();
     let lines = r#"{"customer":{"id":7}}
         {"customer":{"id":8},"customer.id":"top"}"#;
@@ -17,7 +17,7 @@ fn a_key_can_be_nested_and_a_column_with_a_dot_wins() {
 
     let parquet = weir.run(&["kv", "export", "t", "-", "--format", "parquet"], b"").stdout;
     import(&weir, &["structs", "-", "--key", "customer.id"], parquet, 0);
-    assert_has(&weir.ok(&["kv", "get", "structs", "7"], ""), r#""customer":{"id":7}"#);
+    assert_contains(&weir.ok(&["kv", "get", "structs", "7"], ""), r#""customer":{"id":7}"#);
 
     let deep = r#"{"a":{"b.c":{"d":"x/y"}},"n":1}"#;
     import(&weir, &["deep", "-", "--key", "a.b.c.d,n"], deep, 0);
@@ -29,18 +29,18 @@ fn a_key_can_be_nested_and_a_column_with_a_dot_wins() {
         r#"{"customer":[{"id":1}]}"#,
         1,
     );
-    assert_has(&problem, "line 1: key column \"customer.id\" has no string or number");
+    assert_contains(&problem, "line 1: key column \"customer.id\" has no string or number");
 }
 
 #[test]
 fn generated_keys_repeat_for_the_same_file_only() {
     let weir = Weir::start();
     let (first, second) = ("item;price\ntea;1,5\ntea;1,5\n", "item;price\ntea;1,5\n");
-    assert_has(&import(&weir, &["t", "-"], first, 1), "--generate-key");
-    assert_has(&import(&weir, &["t", "-"], "{\"a\":1}", 1), "--generate-key");
+    assert_contains(&import(&weir, &["t", "-"], first, 1), "--generate-key");
+    assert_contains(&import(&weir, &["t", "-"], "{\"a\":1}", 1), "--generate-key");
     let args = ["t", "-", "--generate-key"];
     for _ in 0..2 {
-        assert_has(
+        assert_contains(
             &import(&weir, &args, first, 0),
             "the header on line 1 has \"item\", \"price\"",
         );
@@ -54,9 +54,9 @@ fn generated_keys_repeat_for_the_same_file_only() {
     assert_eq!(rows(&weir, "t").len(), 5);
 
     for titled in ["Prices\nitem;price\ntea;1\n", "Prices,,\nitem,price,n\ntea,1,2\n"] {
-        assert_has(&import(&weir, &args, titled, 1), "remove any title");
+        assert_contains(&import(&weir, &args, titled, 1), "remove any title");
     }
     let problem = import(&weir, &["u", "-", "--generate-key", "-c", "kv.key=int"], first, 1);
-    assert_has(&problem, "kv.key=string");
+    assert_contains(&problem, "kv.key=string");
     import(&weir, &["t", "-", "--generate-key", "--key", "item"], first, 2);
 }

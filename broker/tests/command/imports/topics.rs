@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::{assert_has, import, rows};
-use crate::starter::{Weir, said};
+use super::{assert_contains, import, rows};
+use crate::starter::{Weir, captured};
 
 fn export(weir: &Weir, format: &str) -> Vec<u8> {
     let output = weir.run(&["kv", "export", "t", "-", "--format", format], b"");
-    assert!(output.status.success(), "{}", said(output).err);
+    assert!(output.status.success(), "{}", captured(output).err);
     output.stdout
 }
 
@@ -71,10 +71,10 @@ async fn an_open_transaction_ends_the_export_with_a_warning() {
     weir.ok(&["produce", "t"], "before\n");
     crate::transactions::begin(&weir, "open").await;
     weir.ok(&["produce", "t"], "after\n");
-    let said = weir.say(&["kv", "export", "t", "-"]);
+    let said = weir.cli(&["kv", "export", "t", "-"]);
     assert_eq!(
         records(said.out.lines()),
         [json!({"_partition": 0, "_offset": 0, "_value": "before"})]
     );
-    assert_has(&said.err, "t has an open transaction");
+    assert_contains(&said.err, "t has an open transaction");
 }

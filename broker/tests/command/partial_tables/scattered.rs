@@ -1,4 +1,4 @@
-//! A table of 24 partitions on six brokers, of which each has half, answers as it does on a single broker.
+//! A 24-partition table on six brokers, each hosting half, returns the same results as on a single broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::{check_by_key, cluster, create, eventually, redis, served};
+use super::{check_by_key, cluster, create, eventually, redis, retry_http};
 use crate::redis::Client;
 use crate::starter::{Weir, weir_with};
-use crate::tables::ask;
+use crate::tables::http;
 
 const ROWS: usize = 300;
 
-/// Each is followed to its last page.
+/// The queries to compare. Each is paginated to its end.
 const QUERIES: [&str; 26] = [
     "limit=70",
     "prefix=r1&limit=40",
@@ -46,7 +46,7 @@ const QUERIES: [&str; 26] = [
 ];
 
 fn query(broker: &Weir, params: &str) -> Value {
-    served(
+    retry_http(
         broker,
         &format!(
             "GET /kv/p?{}",
@@ -65,7 +65,7 @@ fn pages(broker: &Weir, params: &str) -> Vec<Value> {
     pages
 }
 
-/// The lines of a streamed response. HTTP/1.0 has no chunks.
+/// Returns the lines of a streamed response. HTTP/1.0 avoids chunked encoding.
 fn stream(broker: &Weir, params: &str) -> impl Iterator<Item = String> + use<> {
     eventually(|| {
         let mut stream = TcpStream::connect(&broker.kafka).unwrap();
@@ -80,7 +80,7 @@ fn stream(broker: &Weir, params: &str) -> impl Iterator<Item = String> + use<> {
     })
 }
 
-/// The name, cursor and data of each event.
+/// Starts a watch and yields each event's name, cursor and data.
 fn watch(broker: &Weir, params: &str) -> impl Iterator<Item = (String, String, Value)> + use<> {
     let mut lines = stream(broker, &format!("watch&{params}")).filter(|line| !line.is_empty());
     std::iter::from_fn(move || {
@@ -96,7 +96,7 @@ fn follow(broker: &Weir, cursor: &str, rows: usize) -> (Vec<String>, String) {
     while keys.len() < rows {
         for (name, id, data) in watch(broker, &format!("from={cursor}")) {
             assert_ne!(name, "restart");
-            // Heartbeats keep a watch open that has skipped rows.
+            // If the watch skipped rows, heartbeats would keep it open forever.
             assert!(begun.elapsed().as_secs() < 120, "only {} of {rows} rows", keys.len());
             cursor = id;
             keys.extend(data["key"].as_str().map(str::to_owned));
@@ -108,16 +108,16 @@ fn follow(broker: &Weir, cursor: &str, rows: usize) -> (Vec<String>, String) {
     (keys, cursor)
 }
 
-fn succeed(broker: &Weir, command: &str) {
-    eventually(|| match broker.say(&command.split(' ').collect::<Vec<_>>()) {
+fn retry_cli(broker: &Weir, command: &str) {
+    eventually(|| match broker.cli(&command.split(' ').collect::<Vec<_>>()) {
         said if said.code == Some(0) => Ok(()),
         said => Err(said.err),
     });
 }
 
-/// Fills an ordinary compressed topic, and then makes a table of it.
-fn convert(broker: &Weir, replicas: u32) {
-    succeed(
+/// Fills an ordinary compressed topic, then converts it to a table.
+fn fill_and_convert(broker: &Weir, replicas: u32) {
+    retry_cli(
         broker,
         &format!("topic create p --if-not-exists -p 24 -r {replicas} -c compression.type=lz4"),
     );
@@ -130,9 +130,9 @@ fn convert(broker: &Weir, replicas: u32) {
         )
     };
     broker.ok(&["produce", "p", "-K", "="], &(0..ROWS).map(record).collect::<String>());
-    succeed(broker, "config set cleanup.policy=compact kv.enable=true --topic p");
+    retry_cli(broker, "config set cleanup.policy=compact kv.enable=true --topic p");
     assert_eq!(
-        served(broker, "POST /kv/p", r#"{"indexes":"city+age age bio:text"}"#).status,
+        retry_http(broker, "POST /kv/p", r#"{"indexes":"city+age age bio:text"}"#).status,
         200
     );
 }
@@ -169,7 +169,7 @@ fn check_queries(broker: &Weir, single: &Weir) {
     assert_eq!(stream(broker, "all&limit=17").count(), 17);
 }
 
-/// Each page of `SCAN` is requested from another broker.
+/// Sends each `SCAN` page request to a different broker.
 fn check_redis(brokers: &[Weir]) {
     let mut clients: Vec<_> = brokers.iter().map(Client::connect).collect();
     clients.iter_mut().for_each(|client| _ = redis(client, "SELECT p"));
@@ -196,7 +196,7 @@ fn check_watches(brokers: &[Weir]) {
     keys.extend(follow(&brokers[2], &middle, ROWS - 100).0);
     assert_eq!(BTreeSet::from_iter(keys), all_keys());
 
-    // The tag of another table.
+    // Change the cursor's tag, so that it seems to belong to another table.
     let foreign = format!(
         "{:04x}{}",
         u16::from_str_radix(&middle[..4], 16).unwrap() ^ 1,
@@ -211,14 +211,14 @@ fn check_watches(brokers: &[Weir]) {
     let position = |cursor: &str| cursor.rsplit_once('-').unwrap().0.to_owned();
     let (_, now, _) = watch(&brokers[0], "group=g").next().unwrap();
     assert_eq!(position(&now), position(&follow(&brokers[0], &start, ROWS).1));
-    succeed(&brokers[0], "group reset g --topic p --to-earliest --execute");
-    let reset = served(&brokers[1], "POST /kv/p", r#"{"group":"g"}"#).json();
+    retry_cli(&brokers[0], "group reset g --topic p --to-earliest --execute");
+    let reset = retry_http(&brokers[1], "POST /kv/p", r#"{"group":"g"}"#).json();
     assert_eq!(position(reset["confirmed"].as_str().unwrap()), position(&start));
 }
 
 /// The first and the last row have the same email.
 fn check_unique(broker: &Weir) {
-    served(broker, "POST /kv/p", r#"{"indexes":"email:unique"}"#);
+    retry_http(broker, "POST /kv/p", r#"{"indexes":"email:unique"}"#);
     let await_state = |wanted: &[&str]| {
         eventually(|| match query(broker, "stats")["unique"]["email"].to_string() {
             state if wanted.iter().all(|word| state.contains(word)) => Ok(()),
@@ -226,11 +226,11 @@ fn check_unique(broker: &Weir) {
         });
     };
     await_state(&["'r0'", &format!("'r{}'", ROWS - 1), "u0"]);
-    served(broker, "DELETE /kv/p/r0", "");
+    retry_http(broker, "DELETE /kv/p/r0", "");
     await_state(&["ready"]);
 }
 
-/// The brokers of each partition.
+/// Returns each partition's replicas.
 fn placement(broker: &Weir) -> Vec<BTreeSet<u64>> {
     let described = broker.json(&["topic", "describe", "p"]);
     let replicas = |it: &Value| serde_json::from_value(it["replicas"].clone()).unwrap();
@@ -245,8 +245,8 @@ fn placement(broker: &Weir) -> Vec<BTreeSet<u64>> {
 #[test]
 fn results_do_not_depend_on_placement_and_are_never_partial() {
     let (single, mut brokers) = (Weir::start(), cluster(201, 6));
-    convert(&single, 1);
-    convert(&brokers[0], 3);
+    fill_and_convert(&single, 1);
+    fill_and_convert(&brokers[0], 3);
     let mut held = BTreeMap::<u64, usize>::new();
     placement(&brokers[0])
         .into_iter()
@@ -260,7 +260,7 @@ fn results_do_not_depend_on_placement_and_are_never_partial() {
     check_by_key(&brokers[0], 0);
 
     std::thread::scope(|scope| {
-        let drain = scope.spawn(|| succeed(&brokers[1], "cluster drain 6"));
+        let drain = scope.spawn(|| retry_cli(&brokers[1], "cluster drain 6"));
         while !drain.is_finished() {
             assert_eq!(query(&brokers[5], "count&where=age >= 0"), json!({"count": ROWS}));
             std::thread::sleep(Duration::from_millis(50));
@@ -283,7 +283,7 @@ fn results_do_not_depend_on_placement_and_are_never_partial() {
     check_queries(&brokers[4], &single);
     check_redis(&brokers);
     check_by_key(&brokers[0], 1);
-    served(&brokers[0], "PATCH /kv/p/r299", r#"{"age":1}"#);
+    retry_http(&brokers[0], "PATCH /kv/p/r299", r#"{"age":1}"#);
     assert_eq!(follow(&brokers[4], &before, 1).0, ["r299"]);
     assert!(printed.next().unwrap().contains(r#""age":1,"#));
     assert!(watcher.wait().unwrap().success());
@@ -298,7 +298,7 @@ fn results_do_not_depend_on_placement_and_are_never_partial() {
         .first()
         .unwrap();
     drop(brokers.remove(second as usize - 1));
-    let refused = ask(&brokers[3], "GET /kv/p?count", &[], "");
+    let refused = http(&brokers[3], "GET /kv/p?count", &[], "");
     assert_eq!(refused.status, 503, "{}", refused.body);
     assert!(refused.body.contains(" p-"), "{}", refused.body);
 }

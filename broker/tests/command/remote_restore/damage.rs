@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::*;
 
 /// Creates a topic, and returns the folder of its partition in the store.
-fn folder_of(store: &Path, create: impl FnOnce()) -> PathBuf {
+fn remote_dir_of(store: &Path, create: impl FnOnce()) -> PathBuf {
     let folders = || {
         fs::read_dir(store)
             .unwrap()
@@ -18,7 +18,7 @@ fn folder_of(store: &Path, create: impl FnOnce()) -> PathBuf {
     folders().find(|it| !known.contains(it)).unwrap()
 }
 
-fn flip(path: &Path) {
+fn flip_bit(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     bytes[70] ^= 1;
     fs::write(path, bytes).unwrap();
@@ -26,12 +26,12 @@ fn flip(path: &Path) {
 
 #[test]
 fn only_the_damaged_segments_are_lost() {
-    /// Gets the three segments, and all manifests.
-    type Damage = fn(&[PathBuf], &[PathBuf]);
+    /// Corrupts a partition, given its three segments and all its manifests.
+    type Corruption = fn(&[PathBuf], &[PathBuf]);
     fn remove(paths: &[PathBuf]) {
         paths.iter().for_each(|it| fs::remove_file(it).unwrap());
     }
-    let cases: [(&str, Damage, &[usize]); 8] = [
+    let cases: [(&str, Corruption, &[usize]); 8] = [
         ("first", |segments, _| remove(&segments[..1]), &[50, 100]),
         ("all", |segments, _| remove(segments), &[]),
         (
@@ -39,12 +39,12 @@ fn only_the_damaged_segments_are_lost() {
             |segments, _| fs::write(&segments[2], "x").unwrap(),
             &[0, 50],
         ),
-        ("flipped", |segments, _| flip(&segments[1]), &[0, 100]),
+        ("flipped", |segments, _| flip_bit(&segments[1]), &[0, 100]),
         ("no-manifest", |_, manifests| remove(manifests), &[0, 50, 100]),
         ("old-manifest", |_, manifests| remove(&manifests[1..]), &[0, 50, 100]),
         (
             "corrupt-manifest",
-            |_, manifests| flip(manifests.last().unwrap()),
+            |_, manifests| flip_bit(manifests.last().unwrap()),
             &[0, 50, 100],
         ),
         (
@@ -57,7 +57,7 @@ fn only_the_damaged_segments_are_lost() {
     let store = store.path();
     let old = open_tiered(tempdir().unwrap(), store, &[]);
     let folders = cases.map(|(topic, ..)| {
-        let folder = folder_of(store, || create_tiered(&old, topic, &["file.delete.delay.ms=3600000"]));
+        let folder = remote_dir_of(store, || create_tiered(&old, topic, &["file.delete.delay.ms=3600000"]));
         produce_lines(&old, topic, 0..200);
         folder
     });
@@ -131,7 +131,7 @@ async fn a_table_keeps_the_outcomes_of_transactions_whose_markers_are_corrupt() 
     await_restorable(store, &[], &[("/tiered_topics/0/end_offsets", json!([7]))]);
     drop(old);
     let segments = files_in(store, ".segment");
-    flip(
+    flip_bit(
         segments
             .iter()
             .find(|it| it.to_string_lossy().contains(&format!("-{:020}-", 3)))
@@ -145,6 +145,6 @@ async fn a_table_keeps_the_outcomes_of_transactions_whose_markers_are_corrupt() 
         "first committed last "
     );
     let statuses = ["first", "committed", "aborted", "lost", "last"]
-        .map(|key| ask(&new, &format!("GET /kv/rows/{key}"), &[], "").status);
+        .map(|key| http(&new, &format!("GET /kv/rows/{key}"), &[], "").status);
     assert_eq!(statuses, [200, 200, 404, 404, 200]);
 }

@@ -3,10 +3,10 @@
 use super::*;
 
 #[test]
-fn a_running_cluster_is_not_locked_out() {
+fn restore_takes_over_running_cluster_only_with_force() {
     let store = tempdir().unwrap();
     let store = store.path();
-    // With this interval, the broker has five seconds to spare for its answer.
+    // This interval gives the broker five seconds of slack to respond to the restore's liveness probe.
     let running = open_tiered(
         tempdir().unwrap(),
         store,
@@ -66,5 +66,5 @@ fn a_full_restore_after_a_partial_one_has_all_settings_and_offsets() {
             .contains("987654321")
     );
     assert_eq!(full.json(&["group", "describe", "g"])[0]["offsets"][0]["committed"], 7);
-    assert_eq!(ask(&full, "GET /kv/rows/ana", &[], "").status, 200);
+    assert_eq!(http(&full, "GET /kv/rows/ana", &[], "").status, 200);
 }

@@ -1,4 +1,4 @@
-//! TLS: what passes through it, whom it keeps out, and certificates that change.
+//! TLS: data integrity, rejected clients, and certificate reloading.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -10,24 +10,24 @@ use kafka_protocol::protocol::StrBytes;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::wire::{Wire, frame, handshake};
-use super::{Authority, Secured, eventually};
+use super::wire::{Conn, frame, handshake};
+use super::{SecuredBroker, TestCa, eventually};
 
 fn topic(name: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(name))
 }
 
-fn fetch(name: &'static str, most: i32) -> FetchRequest {
-    let partition = FetchPartition::default().with_partition_max_bytes(most);
+fn fetch(name: &'static str, max: i32) -> FetchRequest {
+    let partition = FetchPartition::default().with_partition_max_bytes(max);
     let topic = FetchTopic::default()
         .with_topic(topic(name))
         .with_partitions(vec![partition]);
-    FetchRequest::default().with_max_bytes(most).with_topics(vec![topic])
+    FetchRequest::default().with_max_bytes(max).with_topics(vec![topic])
 }
 
 #[test]
-fn records_pass_through_tls_as_they_are() {
-    let broker = Secured::start(&[]);
+fn records_round_trip_unchanged_over_tls() {
+    let broker = SecuredBroker::start(&[]);
     let lines: String = (0..3_000)
         .map(|number| format!("{number:07}").repeat(150) + "\n")
         .collect();
@@ -36,14 +36,14 @@ fn records_pass_through_tls_as_they_are() {
     }
     broker.weir.ok(&["produce", "first"], &lines);
     let records = |answer: FetchResponse| answer.responses[0].partitions[0].records.clone().unwrap();
-    let all = records(broker.plain("OPEN").ask(12, &fetch("first", 50 << 20)).unwrap());
+    let all = records(broker.plain("OPEN").call(12, &fetch("first", 50 << 20)).unwrap());
     assert!(all.len() > 3_000_000);
 
-    // More is asked for than the socket holds before anything is read.
+    // Request more than the socket buffer holds before reading anything.
     let mut wire = broker.encrypted("CERTS", Some(&broker.authority.issue("carol", 2100)));
     wire.write_all(&frame(12, &fetch("first", 50 << 20)).repeat(8)).unwrap();
     for _ in 0..8 {
-        assert!(records(wire.answer::<FetchRequest>(12).unwrap()) == all);
+        assert!(records(wire.response::<FetchRequest>(12).unwrap()) == all);
     }
 
     let mut rest = all;
@@ -60,7 +60,7 @@ fn records_pass_through_tls_as_they_are() {
             .with_timeout_ms(60_000)
             .with_topic_data(vec![data]);
         assert_eq!(
-            wire.ask(9, &request).unwrap().responses[0].partition_responses[0].error_code,
+            wire.call(9, &request).unwrap().responses[0].partition_responses[0].error_code,
             0
         );
     }
@@ -68,10 +68,10 @@ fn records_pass_through_tls_as_they_are() {
 }
 
 #[test]
-fn who_is_kept_out_is_named_in_the_log_with_the_reason() {
-    let broker = Secured::start(&[]);
+fn tls_rejections_are_logged_with_reason() {
+    let broker = SecuredBroker::start(&[]);
     let expired = broker.authority.issue("carol", 2001);
-    let foreign = Authority::new("theirs").issue("carol", 2100);
+    let foreign = TestCa::new("theirs").issue("carol", 2100);
     for (own, said) in [
         (None, "certificate"),
         (Some(&expired), "expired"),
@@ -83,7 +83,7 @@ fn who_is_kept_out_is_named_in_the_log_with_the_reason() {
     let mut alert = broker.plain("BOTH");
     alert.write_all(&frame(12, &fetch("first", 1))).unwrap();
     broker.await_log("the client does not use TLS, but this listener is SASL_SSL");
-    assert!(!Wire::encrypted(&broker.address("LOGIN"), &broker.authority.0.pem(), None).is_served());
+    assert!(!Conn::encrypted(&broker.address("LOGIN"), &broker.authority.0.pem(), None).is_served());
     broker.await_log("the client uses TLS, but this listener is SASL_PLAINTEXT");
 
     for (sent, told) in [
@@ -98,12 +98,13 @@ fn who_is_kept_out_is_named_in_the_log_with_the_reason() {
 }
 
 #[test]
-fn a_new_certificate_is_for_new_connections_and_a_bad_one_for_none() {
-    let broker = Secured::start(&[]);
+fn reloads_valid_certificate_and_rejects_invalid_one() {
+    let broker = SecuredBroker::start(&[]);
     let mut before = broker.encrypted("BOTH", None);
     before.log_in("alice", "alice-secret");
-    let shows =
-        |pem: &str| broker.encrypted("BOTH", None).shown() == CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+    let shows = |pem: &str| {
+        broker.encrypted("BOTH", None).server_certificate() == CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()
+    };
 
     let second = broker.authority.issue("broker", 2101);
     fs::write(broker.file("next.pem"), &second).unwrap();
@@ -125,7 +126,7 @@ fn a_new_certificate_is_for_new_connections_and_a_bad_one_for_none() {
             "listener.name.both.ssl.keystore.location={}",
             broker.file(file).display()
         );
-        broker.weir.say(&["config", "set", "--broker", "1", &setting])
+        broker.weir.cli(&["config", "set", "--broker", "1", &setting])
     };
     let refused = set("third.pem");
     assert!(
@@ -140,12 +141,12 @@ fn a_new_certificate_is_for_new_connections_and_a_bad_one_for_none() {
     eventually(|| shows(&third), || broker.log());
     assert!(before.is_served());
 
-    // What is stored may ask more of clients than the file does.
+    // The dynamic config may be stricter than the file, so the broker must not fall back to the file.
     fs::write(broker.file("broker.pem"), &second).unwrap();
     fs::rename(broker.file("third.pem"), broker.file("lost.pem")).unwrap();
-    let broker = broker.restarted();
+    let broker = broker.restart();
     broker.await_log("the listener rejects all connections until this is fixed");
-    let is_answered = || broker.encrypted("BOTH", None).ask(1, &handshake("PLAIN")).is_ok();
+    let is_answered = || broker.encrypted("BOTH", None).call(1, &handshake("PLAIN")).is_ok();
     assert!(!is_answered());
     fs::rename(broker.file("lost.pem"), broker.file("third.pem")).unwrap();
     eventually(is_answered, || broker.log());

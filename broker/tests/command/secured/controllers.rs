@@ -9,21 +9,21 @@ use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
-use super::wire::Wire;
-use super::{Authority, USERS};
+use super::wire::Conn;
+use super::{TestCa, USERS};
 use crate::nodes::quorum::Nodes;
 
 fn controllers() -> DescribeClusterRequest {
     DescribeClusterRequest::default().with_endpoint_type(2)
 }
 
-/// The voters, and the observers.
-fn quorum(wire: &mut Wire) -> (Vec<ReplicaState>, Vec<ReplicaState>) {
+/// Returns the metadata quorum's voters and observers.
+fn quorum(wire: &mut Conn) -> (Vec<ReplicaState>, Vec<ReplicaState>) {
     let topic = TopicData::default()
         .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let partition = wire.ask(2, &request).unwrap().topics.remove(0).partitions.remove(0);
+    let partition = wire.call(2, &request).unwrap().topics.remove(0).partitions.remove(0);
     (partition.current_voters, partition.observers)
 }
 
@@ -35,12 +35,12 @@ fn voters_are_added_and_removed_on_the_controller_listener() {
     nodes.add(2, "controller", &[&list]);
     nodes.add(3, "broker", &[&list]);
     nodes.await_ready();
-    let mut wire = Wire::plain(&nodes.controller_address(2));
-    let described = wire.ask(1, &controllers()).unwrap();
+    let mut wire = Conn::plain(&nodes.controller_address(2));
+    let described = wire.call(1, &controllers()).unwrap();
     let listed = described.brokers.iter().map(|it| format!("{}:{}", it.host, it.port));
     assert_eq!(Vec::from_iter(listed), [1, 2].map(|id| nodes.controller_address(id)));
     assert_eq!(described.controller_id, 1);
-    let of_brokers = wire.ask(1, &DescribeClusterRequest::default()).unwrap();
+    let of_brokers = wire.call(1, &DescribeClusterRequest::default()).unwrap();
     assert_eq!(of_brokers.error_code, MismatchedEndpointType.code());
 
     let (voters, observers) = quorum(&mut wire);
@@ -50,7 +50,7 @@ fn voters_are_added_and_removed_on_the_controller_listener() {
         file.contains(&format!("directory.id={}", node::topic_id::encode(second))),
         "{file}"
     );
-    // A change that has to wait for a node, or for another change, is refused as timed out.
+    // Retry, because a change that must wait for a node or another change fails with REQUEST_TIMED_OUT.
     let settled = |ask: &mut dyn FnMut() -> i16| {
         let is_passing = |code: &i16| [RequestTimedOut.code(), NotLeaderOrFollower.code()].contains(code);
         ResponseError::try_from_code(nodes.wait_for("the change", || Some(ask()).filter(|code| !is_passing(code))))
@@ -67,7 +67,7 @@ fn voters_are_added_and_removed_on_the_controller_listener() {
     };
     let foreign = addition(2, second).with_cluster_id(Some(StrBytes::from_static_str("other")));
     assert_eq!(
-        wire.ask(0, &addition(2, first)).unwrap().error_code,
+        wire.call(0, &addition(2, first)).unwrap().error_code,
         RequestTimedOut.code()
     );
     for (request, expected) in [
@@ -76,7 +76,7 @@ fn voters_are_added_and_removed_on_the_controller_listener() {
         (addition(2, second), None),
         (addition(2, second), Some(DuplicateVoter)),
     ] {
-        assert_eq!(settled(&mut || wire.ask(0, &request).unwrap().error_code), expected);
+        assert_eq!(settled(&mut || wire.call(0, &request).unwrap().error_code), expected);
     }
     assert_eq!(quorum(&mut wire).0.len(), 2);
     for (request, expected) in [
@@ -84,7 +84,7 @@ fn voters_are_added_and_removed_on_the_controller_listener() {
         (removal(1, first), None),
         (removal(2, second), Some(VoterNotFound)),
     ] {
-        assert_eq!(settled(&mut || wire.ask(0, &request).unwrap().error_code), expected);
+        assert_eq!(settled(&mut || wire.call(0, &request).unwrap().error_code), expected);
     }
     assert!(!wire.is_served(), "Metadata is for brokers");
 
@@ -93,12 +93,12 @@ fn voters_are_added_and_removed_on_the_controller_listener() {
     (2..=3).for_each(|id| nodes.start(id));
     nodes.await_ready();
     nodes.await_voters(3, &[2]);
-    nodes.insist(3, &["topic", "create", "t"]);
+    nodes.retry(3, &["topic", "create", "t"]);
 }
 
 #[test]
-fn the_controller_listener_has_its_own_security_and_opens_no_way_around_the_clients() {
-    let (mut nodes, authority) = (Nodes::new(215), Authority::new("ours"));
+fn controller_listener_enforces_authentication_and_acls() {
+    let (mut nodes, authority) = (Nodes::new(215), TestCa::new("ours"));
     let hosts = [1, 2].map(|id| nodes.controller_address(id).replace(":9493", ""));
     let (trusted, keys) = (nodes.folder.path().join("ca.pem"), nodes.folder.path().join("node.pem"));
     let names = [&hosts[..], &["localhost".to_owned()]].concat();
@@ -128,25 +128,25 @@ fn the_controller_listener_has_its_own_security_and_opens_no_way_around_the_clie
         nodes.add(id, "broker,controller", &[&common, &map]);
     }
     nodes.await_ready();
-    let connect = |id| Wire::encrypted(&nodes.controller_address(id), &authority.0.pem(), None);
-    assert!(connect(1).ask(1, &controllers()).is_err(), "it needs a login");
-    assert!(connect(2).ask(1, &controllers()).is_err(), "it would be anonymous");
+    let connect = |id| Conn::encrypted(&nodes.controller_address(id), &authority.0.pem(), None);
+    assert!(connect(1).call(1, &controllers()).is_err(), "it needs a login");
+    assert!(connect(2).call(1, &controllers()).is_err(), "it would be anonymous");
     for id in [1, 2] {
         assert!(
-            Wire::plain(&nodes.controller_address(id))
-                .ask(1, &controllers())
+            Conn::plain(&nodes.controller_address(id))
+                .call(1, &controllers())
                 .is_err()
         );
     }
     for (user, code) in [("alice", 0), ("bob", ClusterAuthorizationFailed.code())] {
         let mut wire = connect(1);
         assert_eq!(wire.log_in(user, &format!("{user}-secret")).error_code, 0);
-        assert_eq!(wire.ask(1, &controllers()).unwrap().error_code, code);
-        let described = wire.ask(2, &DescribeQuorumRequest::default()).unwrap();
+        assert_eq!(wire.call(1, &controllers()).unwrap().error_code, code);
+        let described = wire.call(2, &DescribeQuorumRequest::default()).unwrap();
         assert_eq!(described.error_code, code);
     }
 
-    // Tables are not served there, whoever asks.
+    // The controller listener does not serve HTTP, even to a super user.
     let mut wire = connect(1);
     let request = "GET /cluster HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic YWxpY2U6YWxpY2Utc2VjcmV0\r\nConnection: close\r\n\r\n";
     wire.write_all(request.as_bytes()).unwrap();

@@ -1,27 +1,27 @@
-//! HTTP, Redis' protocol and the admin listener have the users and rules of Kafka's clients.
+//! HTTP, Redis and the admin listener use the same users and ACLs as Kafka clients.
 
 use std::io::{BufRead, BufReader, Read, Write};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::wire::Wire;
-use super::{Secured, eventually};
-use crate::starter::{said, weir};
+use super::wire::Conn;
+use super::{SecuredBroker, eventually};
+use crate::starter::{captured, weir};
 
-const RULES: [&str; 2] = [
+const ACL_SETTINGS: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
 ];
 
-impl Secured {
-    fn rule(&self, command: &str, user: &str, operation: &str, topic: &str) {
+impl SecuredBroker {
+    fn add_acl(&self, command: &str, user: &str, operation: &str, topic: &str) {
         self.weir
             .ok(&["acl", command, user, operation, &format!("topic:{topic}")], "");
     }
 }
 
-fn head(user: &str, line: &str, body: &str) -> String {
+fn http_request(user: &str, line: &str, body: &str) -> String {
     let login = match user {
         "" => String::new(),
         user => format!(
@@ -35,24 +35,24 @@ fn head(user: &str, line: &str, body: &str) -> String {
     )
 }
 
-/// The status, and all of the answer.
-fn http(mut wire: Wire, user: &str, line: &str, body: &str) -> (u16, String) {
-    wire.write_all(head(user, line, body).as_bytes()).unwrap();
+/// Sends an HTTP request. Returns the status and the whole response.
+fn http(mut wire: Conn, user: &str, line: &str, body: &str) -> (u16, String) {
+    wire.write_all(http_request(user, line, body).as_bytes()).unwrap();
     let mut answer = String::new();
     wire.read_to_string(&mut answer).unwrap();
     (answer[9..12].parse().unwrap(), answer)
 }
 
 #[test]
-fn every_request_over_http_needs_its_rules() {
-    let broker = Secured::start(&RULES);
+fn http_requests_enforce_acls() {
+    let broker = SecuredBroker::start(&ACL_SETTINGS);
     let ask = |user, line: &str, body: &str| http(broker.encrypted("BOTH", None), user, line, body);
     for nobody in ["", "mallory"] {
         let (status, answer) = ask(nobody, "GET /kv/t/k", "");
         assert!(status == 401 && answer.contains("www-authenticate: Basic"), "{answer}");
     }
     let rights: [&[&str]; 5] = [&[], &["read"], &["write"], &["read", "write"], &["all"]];
-    // Each with the rights that are enough for it, by their places above.
+    // Each request lists the indexes of the permission sets above that allow it.
     let requests: [(&str, &str, &[usize]); 17] = [
         ("GET /kv/TOPIC/k", "", &[1, 3, 4]),
         ("GET /kv/TOPIC?all", "", &[1, 3, 4]),
@@ -85,7 +85,7 @@ fn every_request_over_http_needs_its_rules() {
         assert!(http(broker.plain("OPEN"), "", &format!("PUT /kv/{topic}/k"), "{}").0 < 300);
         operations
             .iter()
-            .for_each(|operation| broker.rule("allow", "alice", operation, &topic));
+            .for_each(|operation| broker.add_acl("allow", "alice", operation, &topic));
         for (line, body, enough) in requests {
             let (status, answer) = ask("alice", &line.replace("TOPIC", &topic), &body.replace("TOPIC", &topic));
             let is_right = if enough.contains(&place) {
@@ -96,15 +96,15 @@ fn every_request_over_http_needs_its_rules() {
             assert!(is_right, "{operations:?}: {line} {body}: {answer}");
         }
     }
-    broker.rule("allow", "alice", "read", "new");
+    broker.add_acl("allow", "alice", "read", "new");
     assert_eq!(ask("alice", "POST /kv/new", r#"{"get":[],"indexes":"a"}"#).0, 403);
-    broker.rule("allow", "alice", "write", "new");
+    broker.add_acl("allow", "alice", "write", "new");
     assert!(
         ask("alice", "PUT /kv/new/k", "{}")
             .1
             .contains("User:alice is not allowed to create the topic 'new'")
     );
-    broker.rule("allow", "alice", "create", "new");
+    broker.add_acl("allow", "alice", "create", "new");
     let (status, answer) = ask("alice", "PUT /kv/new/k", "{}");
     assert!(status < 300, "{answer}");
 
@@ -122,17 +122,17 @@ fn every_request_over_http_needs_its_rules() {
     let mut watcher = BufReader::new(broker.encrypted("BOTH", None));
     watcher
         .get_mut()
-        .write_all(head("alice", "GET /kv/t1?watch", "").as_bytes())
+        .write_all(http_request("alice", "GET /kv/t1?watch", "").as_bytes())
         .unwrap();
     let mut lines = watcher.lines().map_while(Result::ok);
     assert!(lines.any(|line| line.starts_with("event: place")));
-    broker.rule("deny", "alice", "read", "t1");
+    broker.add_acl("deny", "alice", "read", "t1");
     assert!(http(broker.plain("OPEN"), "", "PUT /kv/t1/hidden", "{}").0 < 300);
     assert!(lines.all(|line| !line.contains("hidden")));
 }
 
-/// Sends commands at once, and takes the first word of each line that is answered up to the last one's.
-fn redis(wire: &mut BufReader<Wire>, commands: &[&str], lines: usize) -> Vec<String> {
+/// Pipelines `commands`, and returns the first word of the next `lines` reply lines.
+fn redis(wire: &mut BufReader<Conn>, commands: &[&str], lines: usize) -> Vec<String> {
     let mut sent = String::new();
     for command in commands {
         sent += &format!("*{}\r\n", command.split(' ').count());
@@ -146,15 +146,15 @@ fn redis(wire: &mut BufReader<Wire>, commands: &[&str], lines: usize) -> Vec<Str
 }
 
 #[test]
-fn every_command_of_redis_needs_its_rules() {
-    let broker = Secured::start(&RULES);
+fn redis_commands_enforce_acls() {
+    let broker = SecuredBroker::start(&ACL_SETTINGS);
     let mut admin = BufReader::new(broker.plain("OPEN"));
     assert_eq!(
         redis(&mut admin, &["SET k v", "SELECT 1", "SET k hidden"], 3),
         ["+OK"; 3]
     );
-    broker.rule("allow", "alice", "read", "redis");
-    broker.rule("allow", "bob", "write", "redis");
+    broker.add_acl("allow", "alice", "read", "redis");
+    broker.add_acl("allow", "bob", "write", "redis");
 
     let mut wire = BufReader::new(broker.encrypted("BOTH", None));
     let mut says = |commands: &[&str], answers: &str| {
@@ -189,13 +189,13 @@ fn every_command_of_redis_needs_its_rules() {
     says(&["FLUSHDB", "FLUSHALL"], "-NOPERM -NOPERM");
     says(&["MULTI", "FLUSHDB", "EXEC"], "+OK -NOPERM -EXECABORT");
     says(&["MULTI", "SET k late"], "+OK +QUEUED");
-    broker.rule("deny", "bob", "write", "redis");
+    broker.add_acl("deny", "bob", "write", "redis");
     says(&["EXEC", "RESET", "PING"], "-EXECABORT +RESET -NOAUTH");
     assert_eq!(
         redis(&mut wire, &["HELLO 3 AUTH alice alice-secret", "GET k"], 28)[26..],
         ["$1", "w"]
     );
-    broker.rule("allow", "alice", "delete", "redis");
+    broker.add_acl("allow", "alice", "delete", "redis");
     assert_eq!(
         redis(&mut wire, &["FLUSHALL", "DBSIZE", "FLUSHDB", "DBSIZE"], 4),
         ["-NOPERM", ":1", "+OK", ":0"]
@@ -205,9 +205,9 @@ fn every_command_of_redis_needs_its_rules() {
 }
 
 #[test]
-fn the_doors_note_what_was_done_to_tables_and_no_more() {
+fn gateways_audit_only_table_admin_operations() {
     let log = tempfile::NamedTempFile::new().unwrap();
-    let broker = Secured::start(&[&format!("weir.audit.to=file:{}", log.path().display())]);
+    let broker = SecuredBroker::start(&[&format!("weir.audit.to=file:{}", log.path().display())]);
     let ask = |line: &str, body: &str| http(broker.plain("OPEN"), "", line, body).0;
     ask("DELETE /kv/missing/k", "");
     assert!(ask("PUT /kv/made/k", "{}") < 300 && ask("PUT /kv/made/l", "{}") < 300);
@@ -240,8 +240,8 @@ fn the_doors_note_what_was_done_to_tables_and_no_more() {
 }
 
 #[test]
-fn quotas_hold_at_the_doors() {
-    let broker = Secured::start(&["quota.window.num=100"]);
+fn quotas_apply_to_http_and_redis() {
+    let broker = SecuredBroker::start(&["quota.window.num=100"]);
     let large = "1".repeat(500_000);
     let mut open = BufReader::new(broker.plain("OPEN"));
     assert_eq!(redis(&mut open, &[&format!("SET k {large}")], 1), ["+OK"]);
@@ -252,14 +252,14 @@ fn quotas_hold_at_the_doors() {
             .args(words)
             .args(["--default-user", "-b", &open])
             .output();
-        assert_eq!(said(done.unwrap()).code, Some(0));
+        assert_eq!(captured(done.unwrap()).code, Some(0));
     };
     quota(&["set", "consumer_byte_rate=1000"]);
     let alice = |commands: &[&str], lines: usize| {
         let commands = [&["AUTH alice alice-secret"], commands].concat();
         redis(&mut BufReader::new(broker.plain("LOGIN")), &commands, 1 + lines)
     };
-    // Who logs in with the command, and is gone at once, has used it all the same.
+    // The quota is charged even if a client authenticates, reads and disconnects in one pipeline.
     assert_eq!(alice(&["GET k"], 2)[2], large);
     assert_eq!(http(broker.plain("LOGIN"), "bob", "GET /kv/redis/k", "").0, 200);
     std::thread::scope(|scope| {
@@ -285,17 +285,21 @@ fn quotas_hold_at_the_doors() {
 }
 
 #[test]
-fn the_admin_listener_tells_probes_little_and_strangers_nothing() {
-    let broker = Secured::start(&[RULES[0], "super.users=User:alice", "weir.admin.listener.name=BOTH"]);
-    let encrypted = || Wire::encrypted(&broker.weir.admin, &broker.authority.0.pem(), None);
+fn admin_listener_requires_authentication_except_for_probes() {
+    let broker = SecuredBroker::start(&[
+        ACL_SETTINGS[0],
+        "super.users=User:alice",
+        "weir.admin.listener.name=BOTH",
+    ]);
+    let encrypted = || Conn::encrypted(&broker.weir.admin, &broker.authority.0.pem(), None);
     assert!(
-        http(Wire::plain(&broker.weir.admin), "", "GET /livez", "")
+        http(Conn::plain(&broker.weir.admin), "", "GET /livez", "")
             .1
             .ends_with("\r\nalive\n")
     );
     assert!(http(encrypted(), "", "GET /readyz", "").1.ends_with("ready\n"));
     assert_eq!(
-        http(Wire::plain(&broker.weir.admin), "alice", "GET /metrics", "").0,
+        http(Conn::plain(&broker.weir.admin), "alice", "GET /metrics", "").0,
         400
     );
     let status = |user| http(encrypted(), user, "GET /metrics", "").0;

@@ -1,4 +1,4 @@
-//! Kafka's clients log in, and again.
+//! SASL authentication and reauthentication of Kafka clients.
 
 use std::io::Write;
 use std::time::Duration;
@@ -7,21 +7,21 @@ use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 
-use super::Secured;
+use super::SecuredBroker;
 use super::wire::{frame, handshake, plain};
 
 #[test]
-fn nothing_but_the_versions_is_answered_before_a_login() {
-    let broker = Secured::start(&[]);
+fn only_api_versions_and_handshake_are_served_before_login() {
+    let broker = SecuredBroker::start(&[]);
     let apis = broker
         .plain("LOGIN")
-        .ask(0, &ApiVersionsRequest::default())
+        .call(0, &ApiVersionsRequest::default())
         .unwrap()
         .api_keys;
     assert!(apis.len() > 60);
     let of_login = [ApiKey::ApiVersions as i16, ApiKey::SaslHandshake as i16];
     for api in apis.iter().filter(|api| !of_login.contains(&api.api_key)) {
-        // Zeros are a request with empty lists, in versions that are not flexible.
+        // In non-flexible versions, an all-zero body is a request with empty lists.
         let version = api.min_version.max(3).min(api.max_version);
         let request = [&api.api_key.to_be_bytes()[..], &version.to_be_bytes(), &[0; 64]].concat();
         assert!(broker.plain("LOGIN").exchange(&request).is_err(), "{}", api.api_key);
@@ -30,21 +30,21 @@ fn nothing_but_the_versions_is_answered_before_a_login() {
         "received Metadata before authentication: set the client's security.protocol=SASL_SSL or SASL_PLAINTEXT",
     );
     let mut halfway = broker.encrypted("BOTH", None);
-    assert_eq!(halfway.ask(1, &handshake("PLAIN")).unwrap().error_code, 0);
+    assert_eq!(halfway.call(1, &handshake("PLAIN")).unwrap().error_code, 0);
     assert!(!halfway.is_served());
 }
 
 #[test]
-fn only_the_right_password_lets_in_and_none_is_logged() {
-    let broker = Secured::start(&[]);
+fn rejects_wrong_passwords_and_never_logs_them() {
+    let broker = SecuredBroker::start(&[]);
     let mut alice = broker.encrypted("BOTH", None);
     let answer = alice.log_in("alice", "alice-secret");
     assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 0));
-    assert_eq!(alice.ask(1, &handshake("PLAIN")).unwrap().error_code, 34);
-    assert_eq!(alice.ask(2, &plain("bob", "bob-secret")).unwrap().error_code, 34);
+    assert_eq!(alice.call(1, &handshake("PLAIN")).unwrap().error_code, 34);
+    assert_eq!(alice.call(2, &plain("bob", "bob-secret")).unwrap().error_code, 34);
     assert!(alice.is_served());
 
-    // What is sent behind a login is answered if that succeeds, and only then.
+    // A request pipelined after the login gets a response only if the login succeeds.
     for (password, code) in [("alice-secret", 0), ("bob-secret", 58), ("", 58)] {
         let mut wire = broker.plain("LOGIN");
         let all = [
@@ -53,19 +53,19 @@ fn only_the_right_password_lets_in_and_none_is_logged() {
             frame(12, &MetadataRequest::default()),
         ];
         wire.write_all(&all.concat()).unwrap();
-        assert_eq!(wire.answer::<SaslHandshakeRequest>(1).unwrap().error_code, 0);
-        assert_eq!(wire.answer::<SaslAuthenticateRequest>(2).unwrap().error_code, code);
-        assert_eq!(wire.answer::<MetadataRequest>(12).is_ok(), code == 0);
+        assert_eq!(wire.response::<SaslHandshakeRequest>(1).unwrap().error_code, 0);
+        assert_eq!(wire.response::<SaslAuthenticateRequest>(2).unwrap().error_code, code);
+        assert_eq!(wire.response::<MetadataRequest>(12).is_ok(), code == 0);
     }
 
     let mut wire = broker.plain("LOGIN");
-    let answer = wire.ask(1, &handshake("GSSAPI")).unwrap();
+    let answer = wire.call(1, &handshake("GSSAPI")).unwrap();
     assert_eq!((answer.error_code, answer.mechanisms.len()), (33, 2));
     assert!(!wire.is_served());
 
     for (password, is_right) in [("bob-secret", true), ("guessed-secret", false)] {
         let mut old = broker.plain("LOGIN");
-        assert_eq!(old.ask(0, &handshake("PLAIN")).unwrap().error_code, 0);
+        assert_eq!(old.call(0, &handshake("PLAIN")).unwrap().error_code, 0);
         assert_eq!(old.exchange(format!("\0bob\0{password}").as_bytes()).is_ok(), is_right);
         assert_eq!(old.is_served(), is_right);
     }
@@ -83,8 +83,8 @@ fn only_the_right_password_lets_in_and_none_is_logged() {
 }
 
 #[test]
-fn a_login_runs_out_unless_the_same_user_renews_it() {
-    let broker = Secured::start(&[
+fn session_expires_unless_same_user_reauthenticates() {
+    let broker = SecuredBroker::start(&[
         "listener.name.login.plain.connections.max.reauth.ms=300",
         "connections.max.reauth.ms=3600000",
     ]);

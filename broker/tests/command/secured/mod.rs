@@ -1,4 +1,4 @@
-//! A broker with TLS, logins and rules, as clients of all its doors meet it.
+//! TLS, authentication and ACLs, tested over each protocol.
 
 mod certificates;
 mod controllers;
@@ -15,42 +15,42 @@ use std::time::{Duration, Instant};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::starter::{Weir, weir, word};
-use wire::Wire;
+use crate::starter::{Weir, ready_field, weir};
+use wire::Conn;
 
 const USERS: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="alice-secret" user_bob="bob-secret";"#;
 
-/// Signs certificates.
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+/// A certificate authority.
+struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl TestCa {
     fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        TestCa(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    /// A key and its certificate as PEM, which ends with the beginning of this year.
-    fn issue(&self, name: &str, ends: i32) -> String {
+    /// Returns a key and certificate as PEM. The certificate expires on January 1 of `expiry_year`.
+    fn issue(&self, name: &str, expiry_year: i32) -> String {
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
-        params.not_after = rcgen::date_time_ymd(ends, 1, 1);
+        params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
         let key = KeyPair::generate().unwrap();
         key.serialize_pem() + &params.signed_by(&key, &self.0).unwrap().pem()
     }
 }
 
 /// A broker with four listeners: `OPEN`, whose clients may do everything, `BOTH` (SASL_SSL), `CERTS` (SSL) and `LOGIN` (SASL_PLAINTEXT).
-struct Secured {
+struct SecuredBroker {
     weir: Weir,
-    authority: Authority,
+    authority: TestCa,
     files: tempfile::TempDir,
 }
 
-impl Secured {
+impl SecuredBroker {
     fn start(more: &[&str]) -> Self {
-        let (authority, files) = (Authority::new("ours"), tempfile::tempdir().unwrap());
+        let (authority, files) = (TestCa::new("ours"), tempfile::tempdir().unwrap());
         let file = |name: &str| files.path().join(name);
         fs::write(file("ca.pem"), authority.0.pem()).unwrap();
         fs::write(file("broker.pem"), authority.issue("broker", 2100)).unwrap();
@@ -74,7 +74,7 @@ impl Secured {
         );
         fs::write(file("server.properties"), settings).unwrap();
         let weir = Self::serve(tempfile::tempdir().unwrap(), files.path());
-        Secured { weir, authority, files }
+        SecuredBroker { weir, authority, files }
     }
 
     fn serve(data: tempfile::TempDir, files: &Path) -> Weir {
@@ -87,7 +87,7 @@ impl Secured {
         Weir::spawn(command, data)
     }
 
-    fn restarted(mut self) -> Self {
+    fn restart(mut self) -> Self {
         assert_eq!(self.weir.stop(), Some(0));
         let data = std::mem::replace(&mut self.weir.data, tempfile::tempdir().unwrap());
         self.weir = Self::serve(data, self.files.path());
@@ -99,7 +99,7 @@ impl Secured {
     }
 
     fn address(&self, listener: &str) -> String {
-        let (all, prefix) = (word(&self.weir.ready, "listeners="), format!("{listener}://"));
+        let (all, prefix) = (ready_field(&self.weir.ready, "listeners="), format!("{listener}://"));
         all.split(',')
             .find_map(|it| it.strip_prefix(&prefix))
             .unwrap()
@@ -107,13 +107,13 @@ impl Secured {
     }
 
     /// A connection without TLS.
-    fn plain(&self, listener: &str) -> Wire {
-        Wire::plain(&self.address(listener))
+    fn plain(&self, listener: &str) -> Conn {
+        Conn::plain(&self.address(listener))
     }
 
-    /// One with TLS, and with this key and certificate of its own.
-    fn encrypted(&self, listener: &str, own: Option<&str>) -> Wire {
-        Wire::encrypted(&self.address(listener), &self.authority.0.pem(), own)
+    /// Connects with TLS, optionally presenting a client key and certificate.
+    fn encrypted(&self, listener: &str, client_pem: Option<&str>) -> Conn {
+        Conn::encrypted(&self.address(listener), &self.authority.0.pem(), client_pem)
     }
 
     fn log(&self) -> String {

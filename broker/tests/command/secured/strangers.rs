@@ -1,19 +1,19 @@
-//! Those who do not log in have limits of their own, and those who have do not feel them.
+//! Limits on unauthenticated connections, which must not affect authenticated ones.
 
 use std::io::{ErrorKind, Read, Write};
 
-use super::wire::Wire;
-use super::{Secured, eventually};
+use super::wire::Conn;
+use super::{SecuredBroker, eventually};
 
-/// Waits until the broker has closed it.
-fn await_end(mut wire: Wire) {
+/// Waits until the broker closes the connection.
+fn await_close(mut wire: Conn) {
     let end = wire.read_to_end(&mut Vec::new());
     assert!(!matches!(end, Err(error) if error.kind() == ErrorKind::WouldBlock));
 }
 
 #[test]
-fn a_stranger_has_little_time_whatever_it_speaks() {
-    let broker = Secured::start(&["weir.handshake.timeout.ms=200"]);
+fn handshake_timeout_applies_to_every_protocol() {
+    let broker = SecuredBroker::start(&["weir.handshake.timeout.ms=200"]);
     let begun: [(&str, &[u8]); 6] = [
         ("BOTH", b""),
         ("CERTS", b"\x16\x03\x01\x02\x00\x01"),
@@ -27,7 +27,7 @@ fn a_stranger_has_little_time_whatever_it_speaks() {
         wire.write_all(bytes).unwrap();
         wire
     });
-    waiting.into_iter().for_each(await_end);
+    waiting.into_iter().for_each(await_close);
     let metrics = broker.weir.metrics();
     assert!(
         metrics.contains("{limit=\"weir.handshake.timeout.ms\"} 6\n"),
@@ -36,14 +36,14 @@ fn a_stranger_has_little_time_whatever_it_speaks() {
 }
 
 #[test]
-fn strangers_are_few_and_their_frames_small() {
-    let broker = Secured::start(&["weir.max.handshakes=8", "weir.handshake.timeout.ms=600000"]);
+fn limits_count_and_frame_size_of_unauthenticated_connections() {
+    let broker = SecuredBroker::start(&["weir.max.handshakes=8", "weir.handshake.timeout.ms=600000"]);
     let mut alice = broker.plain("LOGIN");
     alice.log_in("alice", "alice-secret");
     for large in [&b"\0\x08\0\x01\0\0"[..], b"*2\r\n$4\r\nAUTH\r\n$100000\r\n"] {
         let mut wire = broker.plain("LOGIN");
         wire.write_all(large).unwrap();
-        await_end(wire);
+        await_close(wire);
     }
     broker
         .await_log("frames are limited to 16384 bytes at this stage of authentication (sasl.server.max.receive.size)");

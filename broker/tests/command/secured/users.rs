@@ -1,4 +1,4 @@
-//! Users and tokens: made, logged in with, kept from the machine's other users.
+//! Creating users and tokens, authenticating with them, and keeping credentials secret.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,10 +13,10 @@ use serde_json::json;
 use tempfile::{NamedTempFile, TempDir, tempdir};
 
 use super::eventually;
-use super::wire::Wire;
-use crate::starter::{Said, Weir, log, said, weir, weir_with};
+use super::wire::Conn;
+use crate::starter::{CliOutput, Weir, captured, log, weir, weir_with};
 
-/// A broker with SASL and rules, whose first user is `admin`.
+/// Returns the command for a broker with SASL, ACLs and the initial user `admin`.
 fn serve(data: &TempDir, admins_password: &str) -> Command {
     let mut command = weir();
     command
@@ -43,23 +43,23 @@ fn serve(data: &TempDir, admins_password: &str) -> Command {
     command
 }
 
-fn password(mechanism: &str, user: &str, password: &str) -> String {
+fn sasl_config(mechanism: &str, user: &str, password: &str) -> String {
     format!("sasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}")
 }
 
-/// Runs a tool that logs in with these settings; a password that it sets is `new`.
-fn tool(broker: &Weir, login: &str, args: &[&str], new: &str) -> Said {
+/// Runs a CLI command with the SASL settings `login`. `new` is the password for commands that set one.
+fn cli_as(broker: &Weir, login: &str, args: &[&str], new: &str) -> CliOutput {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, format!("security.protocol=SASL_PLAINTEXT\n{login}")).unwrap();
     let mut command = weir_with(broker, args);
     command
         .env("WEIR_COMMAND_CONFIG", file.path())
         .env("WEIR_NEW_PASSWORD", new);
-    said(command.output().unwrap())
+    captured(command.output().unwrap())
 }
 
-fn is_in(broker: &Weir, login: &str) -> bool {
-    tool(broker, login, &["topic", "list"], "").code == Some(0)
+fn can_log_in(broker: &Weir, login: &str) -> bool {
+    cli_as(broker, login, &["topic", "list"], "").code == Some(0)
 }
 
 fn mode_of_metadata(broker: &Weir) -> u32 {
@@ -68,9 +68,9 @@ fn mode_of_metadata(broker: &Weir) -> u32 {
 }
 
 #[test]
-fn the_first_user_is_made_once_and_manages_the_others() {
+fn admin_user_is_created_once_and_manages_users() {
     let data = tempdir().unwrap();
-    let without = said(serve(&data, "").stderr(Stdio::piped()).output().unwrap());
+    let without = captured(serve(&data, "").stderr(Stdio::piped()).output().unwrap());
     assert!(
         without.code == Some(1) && without.err.contains("--admin-password-file"),
         "{}",
@@ -78,15 +78,18 @@ fn the_first_user_is_made_once_and_manages_the_others() {
     );
 
     let mut broker = Weir::spawn(serve(&data, "first"), data);
-    let admin = password("SCRAM-SHA-512", "admin", "first");
-    assert_eq!(tool(&broker, &admin, &["user", "add", "alice"], "one").code, Some(0));
+    let admin = sasl_config("SCRAM-SHA-512", "admin", "first");
+    assert_eq!(cli_as(&broker, &admin, &["user", "add", "alice"], "one").code, Some(0));
     for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"] {
-        assert!(is_in(&broker, &password(mechanism, "alice", "one")), "{mechanism}");
+        assert!(
+            can_log_in(&broker, &sasl_config(mechanism, "alice", "one")),
+            "{mechanism}"
+        );
     }
-    let alice = password("PLAIN", "alice", "one");
-    assert_eq!(tool(&broker, &alice, &["user", "add", "eve"], "one").code, Some(1));
+    let alice = sasl_config("PLAIN", "alice", "one");
+    assert_eq!(cli_as(&broker, &alice, &["user", "add", "eve"], "one").code, Some(1));
     assert_eq!(
-        tool(&broker, &admin, &["user", "passwd", "admin"], "second").code,
+        cli_as(&broker, &admin, &["user", "passwd", "admin"], "second").code,
         Some(0)
     );
 
@@ -94,13 +97,13 @@ fn the_first_user_is_made_once_and_manages_the_others() {
     broker.process.wait().unwrap();
     let data = std::mem::replace(&mut broker.data, tempdir().unwrap());
     let broker = Weir::spawn(serve(&data, "first"), data);
-    assert!(!is_in(&broker, &admin) && is_in(&broker, &alice));
-    let admin = password("SCRAM-SHA-256", "admin", "second");
+    assert!(!can_log_in(&broker, &admin) && can_log_in(&broker, &alice));
+    let admin = sasl_config("SCRAM-SHA-256", "admin", "second");
     assert_eq!(
-        tool(&broker, &admin, &["user", "delete", "alice", "--yes"], "").code,
+        cli_as(&broker, &admin, &["user", "delete", "alice", "--yes"], "").code,
         Some(0)
     );
-    assert!(!is_in(&broker, &alice));
+    assert!(!can_log_in(&broker, &alice));
     assert_eq!(mode_of_metadata(&broker), 0o700);
 }
 
@@ -112,7 +115,7 @@ fn a_backup_carries_users_only_on_request_and_encrypted() {
     fs::write(path("key"), &old_key).unwrap();
     fs::write(path("wrong"), &new_key).unwrap();
     fs::write(path("rotated"), format!("{new_key}\n{old_key}\n")).unwrap();
-    let refused = Weir::start().say(&["backup", &path("none"), "--users"]);
+    let refused = Weir::start().cli(&["backup", &path("none"), "--users"]);
     assert!(
         refused.code == Some(1) && refused.err.contains("has no weir.backup.users.key.file"),
         "{}",
@@ -144,7 +147,7 @@ fn a_backup_carries_users_only_on_request_and_encrypted() {
             .args(["restore", &path(backup), "--output=json", "--data-dir"])
             .arg(data.path());
         command.args(key.map(|key| format!("--users-key-file={}", path(key))));
-        (said(command.output().unwrap()), data)
+        (captured(command.output().unwrap()), data)
     };
     for (backup, key, reason) in [
         ("with", "wrong", "no key in"),
@@ -161,13 +164,16 @@ fn a_backup_carries_users_only_on_request_and_encrypted() {
         assert_eq!(said.out.contains("restore them with --users-key-file"), key.is_none());
         let new = Weir::spawn(serve(&data, "first"), data);
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
-            assert_eq!(is_in(&new, &password(mechanism, "alice", "secret")), key.is_some());
+            assert_eq!(
+                can_log_in(&new, &sasl_config(mechanism, "alice", "secret")),
+                key.is_some()
+            );
         }
     }
 }
 
 #[test]
-fn the_tool_takes_passwords_from_a_pipe_or_a_file_and_says_what_is_amiss() {
+fn user_command_reads_passwords_from_stdin_or_file_and_explains_errors() {
     let broker = Weir::start();
     broker.ok(&["user", "add", "alice", "--iterations", "5000"], "secret\n");
     let file = NamedTempFile::new().unwrap();
@@ -202,14 +208,14 @@ fn the_tool_takes_passwords_from_a_pipe_or_a_file_and_says_what_is_amiss() {
         (&["user", "passwd", "alicee"], "x", "did you mean alice?"),
         (&["user", "delete", "alice"], "", "--yes"),
     ] {
-        let said = said(broker.run(args, input.as_bytes()));
+        let said = captured(broker.run(args, input.as_bytes()));
         assert!(
             said.code != Some(0) && said.err.contains(words),
             "{args:?}: {}",
             said.err
         );
     }
-    // It had no security when it started.
+    // Permissions are restricted even though the broker started without security.
     eventually(
         || mode_of_metadata(&broker) == 0o700,
         || "the metadata stays open".to_owned(),
@@ -219,7 +225,7 @@ fn the_tool_takes_passwords_from_a_pipe_or_a_file_and_says_what_is_amiss() {
 #[test]
 fn a_password_among_the_settings_is_neither_echoed_nor_readable_by_others() {
     let broker = Weir::start();
-    let set = said(broker.run(
+    let set = captured(broker.run(
         &["config", "set", "--broker", "1", "ssl.keystore.password=hunter2"],
         b"",
     ));
@@ -236,20 +242,20 @@ fn a_password_among_the_settings_is_neither_echoed_nor_readable_by_others() {
 }
 
 #[test]
-fn a_dump_has_secrets_only_if_it_is_asked_for_them() {
+fn log_dump_hides_secrets_by_default() {
     let data = tempdir().unwrap();
     let broker = Weir::spawn(serve(&data, "first"), data);
     let setting = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
                    org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"hunter2\";";
-    let set = tool(
+    let set = cli_as(
         &broker,
-        &password("PLAIN", "admin", "first"),
+        &sasl_config("PLAIN", "admin", "first"),
         &["config", "set", "--broker", "1", setting],
         "",
     );
     assert_eq!(set.code, Some(0), "{}{}", set.out, set.err);
     fs::write(broker.data.path().join("cluster.secret"), "hunter2").unwrap();
-    // The user's two credentials, the setting and the file.
+    // Four values are hidden: the user's two credentials, the setting and the secret file.
     let hidden = |args: &[&str]| {
         log(args, broker.data.path())
             .out
@@ -271,7 +277,7 @@ fn a_dump_has_secrets_only_if_it_is_asked_for_them() {
 }
 
 #[test]
-fn a_token_of_the_provider_logs_in_until_it_expires() {
+fn oauth_token_authenticates_until_it_expires() {
     let (key, files) = (Ed25519KeyPair::generate().unwrap(), tempdir().unwrap());
     let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
     let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": encode(key.public_key().as_ref())}]});
@@ -301,15 +307,15 @@ fn a_token_of_the_provider_logs_in_until_it_expires() {
             format!("{signed}.{}", encode(key.sign(signed.as_bytes()).as_ref())),
         )
         .unwrap();
-        let said = tool(&broker, &login, &["user", "list"], "");
+        let said = cli_as(&broker, &login, &["user", "list"], "");
         assert_eq!(said.out.contains("admin"), is_good, "{}", said.err);
     }
 }
 
-/// All ask for the first user at once, and each passes on to the controller what it is asked.
+/// All nodes try to create the admin user concurrently, and each forwards token requests to the controller.
 #[test]
-fn users_and_delegation_tokens_are_those_of_all_three_nodes() {
-    // Nobody else has any of these addresses.
+fn users_and_delegation_tokens_replicate_to_all_nodes() {
+    // No other test uses these addresses.
     let process = 1 + (std::process::id() % 250) as u8;
     let nodes = [1, 2, 3]
         .map(|node| format!("{node}@127.{process}.151.{node}:9391"))
@@ -329,16 +335,16 @@ fn users_and_delegation_tokens_are_those_of_all_three_nodes() {
     let everywhere = |login: &str, is_let_in: bool| {
         for broker in &brokers {
             eventually(
-                || is_in(broker, login) == is_let_in,
+                || can_log_in(broker, login) == is_let_in,
                 || format!("{login}: not {is_let_in}"),
             );
         }
     };
-    everywhere(&password("SCRAM-SHA-256", "admin", "first"), true);
+    everywhere(&sasl_config("SCRAM-SHA-256", "admin", "first"), true);
     for broker in &brokers {
-        let mut admin = Wire::plain(&broker.kafka);
+        let mut admin = Conn::plain(&broker.kafka);
         assert_eq!(admin.log_in("admin", "first").error_code, 0);
-        let token = admin.ask(3, &CreateDelegationTokenRequest::default()).unwrap();
+        let token = admin.call(3, &CreateDelegationTokenRequest::default()).unwrap();
         assert_eq!((token.error_code, &*token.principal_name), (0, "admin"));
         let login = format!(
             "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{}\" \
@@ -348,13 +354,13 @@ fn users_and_delegation_tokens_are_those_of_all_three_nodes() {
         );
         everywhere(&login, true);
         let ended = admin
-            .ask(2, &ExpireDelegationTokenRequest::default().with_hmac(token.hmac))
+            .call(2, &ExpireDelegationTokenRequest::default().with_hmac(token.hmac))
             .unwrap();
         assert_eq!(ended.error_code, 0);
         everywhere(&login, false);
         let all = DescribeDelegationTokenRequest::default().with_owners(None);
         eventually(
-            || admin.ask(3, &all).unwrap().tokens.is_empty(),
+            || admin.call(3, &all).unwrap().tokens.is_empty(),
             || "the token is not removed".to_owned(),
         );
     }

@@ -1,4 +1,4 @@
-//! TLS and logins of the tools, of programs, and between nodes.
+//! TLS and SASL for the CLI, the `weir` crate, and connections between nodes.
 
 mod nodes;
 mod providers;
@@ -10,31 +10,30 @@ use std::time::{Duration, Instant};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 use tempfile::TempDir;
 
-/// Without what is waited for after so long it will not come.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// An issuer of certificates, and a folder for its files.
-struct Authority {
+/// A certificate authority with a directory for its files.
+struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: TempDir,
-    /// The file with its own certificate.
-    trusted: String,
+    /// Path of the CA certificate.
+    ca_path: String,
 }
 
-impl Authority {
+impl TestCa {
     fn new(name: &str) -> Self {
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let mut authority = Authority {
+        let mut authority = TestCa {
             issuer: CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(),
             folder: tempfile::tempdir().unwrap(),
-            trusted: String::new(),
+            ca_path: String::new(),
         };
-        authority.trusted = authority.file("ca.pem", &authority.issuer.pem());
+        authority.ca_path = authority.file("ca.pem", &authority.issuer.pem());
         authority
     }
 
-    /// A key store, in the place of the one of that name.
+    /// Writes a PEM keystore, replacing any with the same name, and returns its path.
     fn issue(&self, name: &str, hosts: &[&str], until_year: i32) -> String {
         let (mut params, key) = (params(name, hosts), KeyPair::generate().unwrap());
         params.not_after = date_time_ymd(until_year, 1, 1);
@@ -60,10 +59,10 @@ fn params(name: &str, hosts: &[&str]) -> CertificateParams {
 }
 
 #[track_caller]
-fn await_that(what: &str, mut is_so: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < PATIENCE, "it does not come to pass that {what}");
+    while !condition() {
+        assert!(begun.elapsed() < TIMEOUT, "it does not come to pass that {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }

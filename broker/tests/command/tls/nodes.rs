@@ -1,4 +1,4 @@
-//! TLS between nodes: a cluster is moved to it while it serves, and then does by it all that nodes do with each other.
+//! TLS between nodes: a rolling switch to TLS, followed by every kind of traffic between nodes.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -9,22 +9,22 @@ use std::thread;
 use tempfile::TempDir;
 use weir::Weir as Database;
 
-use super::{Authority, await_that};
-use crate::starter::{Weir, said, serve};
+use super::{TestCa, wait_until};
+use crate::starter::{Weir, captured, serve};
 use crate::{redis, transactions};
 
 struct Nodes {
-    root: Authority,
-    /// Where they listen for each other.
+    root: TestCa,
+    /// The hosts of the peer listeners.
     hosts: [String; 3],
     secret: String,
 }
 
 impl Nodes {
     fn new(number: u8) -> Self {
-        // Nobody else has any of these addresses.
+        // No other test uses these addresses.
         let process = 1 + std::process::id() % 250;
-        let root = Authority::new("root");
+        let root = TestCa::new("root");
         Nodes {
             hosts: [1, 2, 3].map(|node| format!("127.{process}.{number}.{node}")),
             secret: root.file("secret", "a secret of three brokers"),
@@ -43,19 +43,19 @@ impl Nodes {
         common.iter().chain(settings).map(|it| format!("--set={it}")).collect()
     }
 
-    /// What gives a node TLS, with a new certificate.
+    /// Issues a new certificate and returns the node's TLS settings.
     fn tls(&self, node: usize) -> Vec<String> {
         let keys = self.root.issue(&format!("node-{node}"), &[&self.hosts[node]], 2999);
         vec![
             "security.inter.broker.protocol=SSL".to_owned(),
             format!("ssl.keystore.location={keys}"),
-            format!("ssl.truststore.location={}", self.root.trusted),
+            format!("ssl.truststore.location={}", self.root.ca_path),
         ]
     }
 
     fn start(&self, node: usize, data: TempDir, settings: &[String]) -> Weir {
         let log = File::create(self.root.folder.path().join(format!("{node}.log"))).unwrap();
-        Weir::start_as(data, |command| {
+        Weir::start_with(data, |command| {
             _ = command.args(self.arguments(node, settings)).stderr(log)
         })
     }
@@ -66,7 +66,7 @@ impl Nodes {
 }
 
 #[tokio::test]
-async fn a_cluster_is_moved_to_tls_while_it_serves() {
+async fn rolling_restart_enables_peer_tls() {
     let nodes = &Nodes::new(200);
     let mut brokers = thread::scope(|scope| {
         let starting = [0, 1, 2].map(|node| scope.spawn(move || nodes.start(node, tempfile::tempdir().unwrap(), &[])));
@@ -81,11 +81,11 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
             let mut settings = nodes.tls(node);
             settings.push(format!("weir.peer.plaintext.allowed={allowed}"));
             *broker = nodes.start(node, data, &settings);
-            // Large enough to be sent from its file.
+            // Large enough to be replicated directly from the segment file.
             let record = format!("{}\n", node.to_string().repeat(300_000));
             broker.ok(&["produce", "t"], &record);
             written.push_str(&record);
-            await_that("all have it", || is_whole(broker));
+            wait_until("all have it", || has_full_isr(broker));
         }
     }
     assert!(brokers[0].ok(&["consume", "t", "--exit"], "") == written);
@@ -99,9 +99,9 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
     plain.read_exact(&mut alert).unwrap();
     assert!(security::tls::begins_a_record(&alert));
 
-    // Rows by both doors, and transactions of both kinds: most of it is asked where another node has to answer.
+    // Use Redis, HTTP, and table and Kafka transactions on every broker, so that most requests are forwarded.
     for (count, (broker, id)) in (1..).zip(brokers.iter().zip(["a", "b", "c"])) {
-        assert_eq!(redis::Client::connect(broker).ask("INCR visits"), format!(":{count}"));
+        assert_eq!(redis::Client::connect(broker).call("INCR visits"), format!(":{count}"));
         let db = Database::connect(&broker.kafka).await.unwrap();
         let work = async |tx: weir::Transaction| {
             tx.kv("giro").increment("ana", -1).await?;
@@ -112,7 +112,7 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
         broker.ok(&["transaction", "abort", id, "--yes"], "");
     }
     brokers[0].ok(&["produce", "t"], "behind the markers");
-    await_that("the markers are written", || {
+    wait_until("the markers are written", || {
         brokers[0]
             .ok(&["consume", "t", "--exit"], "")
             .ends_with("behind the markers\n")
@@ -125,7 +125,7 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
         7
     );
 
-    // A replica goes to another node by its files.
+    // Draining moves a replica to another node by file transfer.
     brokers[0].ok(&["topic", "create", "single", "-p", "1", "-r", "1"], "");
     brokers[0].ok(&["produce", "single"], &written);
     let leader = || brokers[0].json(&["topic", "describe", "single"])[0]["partitions"][0]["leader"].to_string();
@@ -135,7 +135,7 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
     assert!(brokers[0].ok(&["consume", "single", "--exit"], "") == written);
 
     nodes.tls(0);
-    await_that("a new certificate is taken", || {
+    wait_until("a new certificate is taken", || {
         nodes
             .log(0)
             .contains("reloaded certificates and keys for peer connections")
@@ -151,7 +151,7 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
         starting.map(|broker| broker.join().unwrap())
     });
     brokers[0].ok(&["topic", "create", "t", "-p", "3", "-r", "3"], "");
-    // The first node looks for the second at a closed port, as if a firewall rejected its connections.
+    // The first node dials the second at a closed port, as if a firewall rejected its connections.
     let [one, two, three] = &nodes.hosts;
     let mut settings = nodes.tls(0);
     settings.push(format!(
@@ -160,14 +160,14 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
     brokers[0].stop();
     let data = std::mem::replace(&mut brokers[0].data, tempfile::tempdir().unwrap());
     brokers[0] = nodes.start(0, data, &settings);
-    await_that("health names the relay", || {
-        let health = brokers[1].say(&["cluster", "health"]).out;
+    wait_until("health names the relay", || {
+        let health = brokers[1].cli(&["cluster", "health"]).out;
         health.contains("broker 1: cannot connect to broker 2; broker 3 relays")
     });
     assert!(brokers[0].metrics().contains(r#"weir_peer_relayed{node="2"} 1"#));
-    await_that("all replicas are in sync", || is_whole(&brokers[0]));
-    await_that("the relay cannot be spared", || {
-        let spare = brokers[2].say(&["cluster", "status", "--spare", "3"]);
+    wait_until("all replicas are in sync", || has_full_isr(&brokers[0]));
+    wait_until("the relay cannot be spared", || {
+        let spare = brokers[2].cli(&["cluster", "status", "--spare", "3"]);
         assert_eq!(spare.code, Some(1));
         spare
             .err
@@ -176,7 +176,7 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
     // Some of these keys are in partitions that the second node leads.
     let mut client = redis::Client::connect(&brokers[0]);
     for key in 0..24 {
-        assert_eq!(client.ask(&format!("INCR key-{key}")), ":1");
+        assert_eq!(client.call(&format!("INCR key-{key}")), ":1");
     }
 }
 
@@ -204,18 +204,18 @@ fn a_third_node_relays_for_a_link_that_hangs_without_closing() {
     }
     for hangs in [false, true] {
         HANGS.store(hangs, Ordering::Relaxed);
-        await_that("both directions take the route that works", || {
+        wait_until("both directions take the route that works", || {
             brokers.iter().zip([2, 1]).all(|(broker, peer)| {
                 let metrics = broker.metrics();
                 metrics.contains(&format!(r#"weir_peer_connected{{node="{peer}"}} 1"#))
                     && metrics.contains(&format!(r#"weir_peer_relayed{{node="{peer}"}} {}"#, u8::from(hangs)))
             })
         });
-        await_that("all replicas are in sync", || is_whole(&brokers[0]));
+        wait_until("all replicas are in sync", || has_full_isr(&brokers[0]));
     }
 }
 
-/// The address of a proxy to `target`. While it hangs, it accepts connections and bytes but passes nothing on, not even a close.
+/// Starts a proxy to `target`. While `hangs` is set, it accepts data but forwards nothing, not even a close.
 fn proxy(target: String, hangs: &'static AtomicBool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -241,8 +241,8 @@ fn proxy(target: String, hangs: &'static AtomicBool) -> String {
     address
 }
 
-fn is_whole(broker: &Weir) -> bool {
-    let described = broker.say(&["topic", "describe", "t", "--output", "json"]).out;
+fn has_full_isr(broker: &Weir) -> bool {
+    let described = broker.cli(&["topic", "describe", "t", "--output", "json"]).out;
     let described = serde_json::from_str::<serde_json::Value>(&described).unwrap_or_default();
     described[0]["partitions"][0]["isr"]
         .as_array()
@@ -250,8 +250,8 @@ fn is_whole(broker: &Weir) -> bool {
 }
 
 #[test]
-fn a_node_that_could_not_speak_tls_with_the_others_does_not_start() {
-    let (nodes, other, data) = (Nodes::new(201), Authority::new("other"), tempfile::tempdir().unwrap());
+fn node_with_unusable_peer_tls_settings_fails_to_start() {
+    let (nodes, other, data) = (Nodes::new(201), TestCa::new("other"), tempfile::tempdir().unwrap());
     let of_controllers = [
         "controller.listener.names=CONTROLLER",
         "listener.security.protocol.map=CONTROLLER:SSL",
@@ -271,14 +271,14 @@ fn a_node_that_could_not_speak_tls_with_the_others_does_not_start() {
             "listener CONTROLLER: nodes with these stores would not accept each other",
         ),
     ] {
-        let said = said(serve(data.path()).args(nodes.arguments(0, &settings)).output().unwrap());
+        let said = captured(serve(data.path()).args(nodes.arguments(0, &settings)).output().unwrap());
         assert!(said.code != Some(0) && said.err.contains(why), "{}", said.err);
     }
 }
 
-/// Two of the three encrypt their disks, each with a key of its own.
+/// Two of the three nodes also use encryption at rest, each with its own key.
 #[test]
-fn nodes_come_back_with_a_certificate_that_a_request_has_named_and_with_their_keys() {
+fn nodes_restart_with_dynamic_keystore_and_encryption_keys() {
     let nodes = &Nodes::new(202);
     let key = |node: usize| {
         nodes
@@ -303,19 +303,19 @@ fn nodes_come_back_with_a_certificate_that_a_request_has_named_and_with_their_ke
     let renewed = nodes.root.file("renewed.pem", &fs::read_to_string(renewed).unwrap());
     let setting = format!("listener.name.ssl.ssl.keystore.location={renewed}");
     brokers[0].ok(&["config", "set", &setting, "--broker", "1"], "");
-    await_that("it is taken", || {
+    wait_until("it is taken", || {
         nodes
             .log(0)
             .contains("reloaded certificates and keys for peer connections")
     });
-    // The file that its settings name.
+    // Put an expired certificate in the statically configured keystore.
     nodes.root.issue("node-0", &[&nodes.hosts[0]], 2021);
     for node in [0, 1] {
         let data = std::mem::replace(&mut brokers[node].data, tempfile::tempdir().unwrap());
         brokers[node].stop();
         brokers[2].ok(&["produce", "t"], &record);
         brokers[node] = nodes.start(node, data, &settings[node]);
-        await_that("all have it", || is_whole(&brokers[node]));
+        wait_until("all have it", || has_full_isr(&brokers[node]));
     }
     for (node, broker) in brokers.iter().enumerate() {
         assert!(broker.ok(&["consume", "t", "--exit"], "") == record.repeat(3));

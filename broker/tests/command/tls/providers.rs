@@ -3,15 +3,15 @@
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 
-use super::{Authority, await_that};
+use super::{TestCa, wait_until};
 use crate::starter::{Weir, weir};
 
 #[test]
 fn certificates_from_config_providers_are_reloaded() {
-    let (root, other) = (Authority::new("root"), Authority::new("other"));
+    let (root, other) = (TestCa::new("root"), TestCa::new("other"));
     let secret = root.folder.path();
     // As the kubelet does: each file is a link through `..data`, which is swapped.
-    let publish = |until_year: i32, trusted: &Authority| {
+    let publish = |until_year: i32, trusted: &TestCa| {
         let version = secret.join(format!("..{until_year}"));
         let store = fs::read_to_string(root.issue("broker", &["127.0.0.1"], until_year)).unwrap();
         let (key, certificate) = store.split_at(store.find("-----BEGIN CERTIFICATE").unwrap());
@@ -49,14 +49,14 @@ fn certificates_from_config_providers_are_reloaded() {
     command.stderr(File::create(&log).unwrap());
     let broker = Weir::spawn(command, data);
 
-    let run = |issuer: &Authority, args: &[&str]| {
+    let run = |issuer: &TestCa, args: &[&str]| {
         let client = format!(
             "security.protocol=SSL\nssl.truststore.location={}\nssl.keystore.location={}",
-            root.trusted,
+            root.ca_path,
             issuer.issue("ana", &[], 2999)
         );
         let client = root.file("client.properties", &client);
-        broker.say(&[args, &["--command-config", &client]].concat())
+        broker.cli(&[args, &["--command-config", &client]].concat())
     };
     let admits = |issuer| run(issuer, &["topic", "list"]).code == Some(0);
     let expires_at = |seconds: u64| {
@@ -67,7 +67,7 @@ fn certificates_from_config_providers_are_reloaded() {
     let logs = |text: &str| fs::read_to_string(&log).unwrap().contains(text);
     assert!(expires_at(4_102_444_800) && admits(&root));
 
-    // A dynamic setting rebuilds the configuration, which must keep its references.
+    // A dynamic setting rebuilds the configuration, which must keep its config provider references.
     let set = run(
         &root,
         &[
@@ -79,19 +79,19 @@ fn certificates_from_config_providers_are_reloaded() {
         ],
     );
     assert_eq!(set.code, Some(0), "{}", set.err);
-    await_that("the setting applies", || logs("applied the listener's new settings"));
+    wait_until("the setting applies", || logs("applied the listener's new settings"));
 
     publish(2101, &other);
-    await_that("the certificate is reloaded", || expires_at(4_133_980_800));
+    wait_until("the certificate is reloaded", || expires_at(4_133_980_800));
     assert!(admits(&other));
     let refused = run(&root, &["topic", "list"]);
     assert!(refused.code == Some(1), "{}", refused.err);
-    await_that("the client is named", || {
+    wait_until("the client is named", || {
         logs("(CN=ana) has an untrusted issuer (CN=root)")
     });
 
     fs::remove_file(secret.join("tls.key")).unwrap();
-    await_that("the missing key is logged", || {
+    wait_until("the missing key is logged", || {
         logs("ssl.keystore.key: cannot read ${dir:")
     });
     assert!(admits(&other));

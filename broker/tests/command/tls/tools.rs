@@ -1,4 +1,4 @@
-//! The tools and `Weir::connect` at listeners with TLS and logins, and at the wrong ones.
+//! The CLI and `Weir::connect` against TLS and SASL listeners, with right and wrong client settings.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -8,18 +8,18 @@ use kafka_protocol::messages::MetadataRequest;
 use security::client::Settings;
 use weir::Weir as Database;
 
-use super::{Authority, PATIENCE};
-use crate::starter::{Said, Weir, said, weir};
+use super::{TIMEOUT, TestCa};
+use crate::starter::{CliOutput, Weir, captured, weir};
 
 const USERS: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_ana="her-secret";"#;
 const LOGIN: &str = "sasl.mechanism=PLAIN\nsasl.username=ana\nsasl.password=her-secret";
 
 /// A broker with one listener.
-fn start(protocol: &str, root: &Authority, keys: &str, more: &[&str]) -> Weir {
+fn start(protocol: &str, root: &TestCa, keys: &str, more: &[&str]) -> Weir {
     let settings = [
         format!("listeners={protocol}://127.0.0.1:0"),
         format!("ssl.keystore.location={keys}"),
-        format!("ssl.truststore.location={}", root.trusted),
+        format!("ssl.truststore.location={}", root.ca_path),
         "sasl.enabled.mechanisms=PLAIN".to_owned(),
         format!(
             "listener.name.{}.plain.sasl.jaas.config={USERS}",
@@ -35,19 +35,19 @@ fn start(protocol: &str, root: &Authority, keys: &str, more: &[&str]) -> Weir {
 }
 
 /// A file for `--command-config`.
-fn client(root: &Authority, protocol: &str, more: &str) -> String {
+fn client_config(root: &TestCa, protocol: &str, more: &str) -> String {
     let text = format!(
         "security.protocol={protocol}\nssl.truststore.location={}\n{more}",
-        root.trusted
+        root.ca_path
     );
     root.file("client.properties", &text)
 }
 
-/// One tool of Kafka's protocol and one of HTTP fail, and both say so.
+/// Asserts that a Kafka-based and an HTTP-based command both fail with `why`.
 #[track_caller]
 fn assert_refused(broker: &Weir, file: &str, why: &str) {
     for tool in [["topic", "list", "--all"], ["kv", "scan", "t"]] {
-        let Said { code, err, .. } = broker.say(&[&tool[..], &["--command-config", file]].concat());
+        let CliOutput { code, err, .. } = broker.cli(&[&tool[..], &["--command-config", file]].concat());
         assert!(
             code == Some(1) && err.contains(why) && err.contains("--command-config"),
             "{tool:?}: {err}"
@@ -57,10 +57,10 @@ fn assert_refused(broker: &Weir, file: &str, why: &str) {
 }
 
 #[test]
-fn the_tools_get_in_by_option_variable_and_profile() {
-    let root = Authority::new("root");
+fn cli_reads_credentials_from_flag_env_and_profile() {
+    let root = TestCa::new("root");
     let broker = start("SASL_SSL", &root, &root.issue("broker", &["127.0.0.1"], 2999), &[]);
-    let file = client(
+    let file = client_config(
         &root,
         "SASL_SSL",
         &format!("{LOGIN}\nbootstrap.servers={}", broker.kafka),
@@ -75,7 +75,7 @@ fn the_tools_get_in_by_option_variable_and_profile() {
         command
             .env("XDG_CONFIG_HOME", root.folder.path())
             .current_dir(root.folder.path());
-        let said = said(
+        let said = captured(
             command
                 .env("WEIR_COMMAND_CONFIG", variable)
                 .args(args)
@@ -107,45 +107,56 @@ fn the_tools_get_in_by_option_variable_and_profile() {
 }
 
 #[test]
-fn a_tool_says_what_keeps_it_out() {
-    let (root, other) = (Authority::new("root"), Authority::new("other"));
+fn cli_explains_tls_and_sasl_failures() {
+    let (root, other) = (TestCa::new("root"), TestCa::new("other"));
     let keys = root.issue("broker", &["127.0.0.1"], 2999);
     let broker = start("SASL_SSL", &root, &keys, &[]);
-    assert_refused(&broker, &client(&root, "PLAINTEXT", ""), "the listener uses TLS");
-    assert_refused(&broker, &client(&root, "SSL", ""), "SASL_SSL or SASL_PLAINTEXT");
-    assert_refused(&broker, &client(&root, "SASL_SSL", &format!("{LOGIN}s")), "password");
+    assert_refused(&broker, &client_config(&root, "PLAINTEXT", ""), "the listener uses TLS");
+    assert_refused(&broker, &client_config(&root, "SSL", ""), "SASL_SSL or SASL_PLAINTEXT");
     assert_refused(
         &broker,
-        &client(&other, "SASL_SSL", LOGIN),
+        &client_config(&root, "SASL_SSL", &format!("{LOGIN}s")),
+        "password",
+    );
+    assert_refused(
+        &broker,
+        &client_config(&other, "SASL_SSL", LOGIN),
         "untrusted issuer (CN=root)",
     );
-    let scram = client(&root, "SASL_SSL", &LOGIN.replace("PLAIN", "SCRAM-SHA-256"));
+    let scram = client_config(&root, "SASL_SSL", &LOGIN.replace("PLAIN", "SCRAM-SHA-256"));
     assert!(
         broker
-            .say(&["topic", "list", "--command-config", &scram])
+            .cli(&["topic", "list", "--command-config", &scram])
             .err
             .contains("the broker supports PLAIN")
     );
 
     let broker = start("SSL", &root, &keys, &["ssl.client.auth=required"]);
-    assert_refused(&broker, &client(&root, "SSL", ""), "requires a client certificate");
+    assert_refused(
+        &broker,
+        &client_config(&root, "SSL", ""),
+        "requires a client certificate",
+    );
     let own = |keys| format!("ssl.keystore.location={keys}");
     assert_refused(
         &broker,
-        &client(&root, "SSL", &own(root.issue("ana", &[], 2020))),
+        &client_config(&root, "SSL", &own(root.issue("ana", &[], 2020))),
         "has expired",
     );
     assert_refused(
         &broker,
-        &client(&root, "SSL", &own(other.issue("ana", &[], 2999))),
+        &client_config(&root, "SSL", &own(other.issue("ana", &[], 2999))),
         "does not trust the issuer",
     );
     let good = own(root.issue("ana", &[], 2999));
-    broker.ok(&["topic", "list", "--command-config", &client(&root, "SSL", &good)], "");
-    let needless = client(&root, "SASL_SSL", &format!("{good}\n{LOGIN}"));
+    broker.ok(
+        &["topic", "list", "--command-config", &client_config(&root, "SSL", &good)],
+        "",
+    );
+    let needless = client_config(&root, "SASL_SSL", &format!("{good}\n{LOGIN}"));
     assert!(
         broker
-            .say(&["topic", "list", "--command-config", &needless])
+            .cli(&["topic", "list", "--command-config", &needless])
             .err
             .contains("does not use SASL")
     );
@@ -159,19 +170,23 @@ fn a_tool_says_what_keeps_it_out() {
         ("SSL", root.issue("old", &["127.0.0.1"], 2020), "expired on 2020-01-01"),
         ("PLAINTEXT", keys, "security.protocol"),
     ] {
-        assert_refused(&start(protocol, &root, &keys, &[]), &client(&root, "SSL", ""), why);
+        assert_refused(
+            &start(protocol, &root, &keys, &[]),
+            &client_config(&root, "SSL", ""),
+            why,
+        );
     }
 }
 
-/// On one connection, which the tools would make anew without a word.
+/// Uses a single connection, because the CLI would silently reconnect.
 #[tokio::test]
-async fn a_client_logs_in_again_before_its_session_ends() {
-    let root = Authority::new("root");
+async fn client_reauthenticates_on_same_connection() {
+    let root = TestCa::new("root");
     let broker = start("SASL_PLAINTEXT", &root, "", &["connections.max.reauth.ms=1500"]);
     let login = LOGIN.lines().filter_map(|line| line.split_once('='));
     let options = Options {
         bootstrap: vec![broker.kafka.parse().unwrap()],
-        timeout: PATIENCE,
+        timeout: TIMEOUT,
         client_id: "test".to_owned(),
         security: Settings::new(&login.chain([("security.protocol", "SASL_PLAINTEXT")]).collect()).unwrap(),
         on_delay: None,
@@ -186,13 +201,13 @@ async fn a_client_logs_in_again_before_its_session_ends() {
 }
 
 #[tokio::test]
-async fn a_program_gets_in_by_the_same_names() {
-    let root = Authority::new("root");
+async fn library_client_authenticates_with_kafka_properties() {
+    let root = TestCa::new("root");
     let broker = start("SASL_SSL", &root, &root.issue("broker", &["127.0.0.1"], 2999), &[]);
     let https = format!("https://{}", broker.kafka);
     let properties = |password| {
         [
-            ("ssl.truststore.location", &*root.trusted),
+            ("ssl.truststore.location", &*root.ca_path),
             ("sasl.username", "ana"),
             ("sasl.password", password),
         ]

@@ -7,10 +7,10 @@ use kafka_protocol::messages::AlterConfigsRequest;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use serde_json::json;
 
-use super::{eventually, feed, get, reason_of, refused, rows, rows_at, run, stopped, wait};
+use super::{await_state, await_stopped, eventually, feed, get, rows, rows_at, run, run_err, wait};
 use crate::redis::Client;
 use crate::starter::Weir;
-use crate::tables::ask;
+use crate::tables::http;
 
 pub(super) const ACLS: [&str; 4] = [
     "--set",
@@ -36,12 +36,12 @@ fn a_view_is_paused_and_unreadable_while_its_owner_is_denied() {
     let revision = get(&weir, "/kv/v")["rows"][0]["revision"].clone();
     run(&weir, "acl deny ANONYMOUS read topic:t --host 127.0.0.1");
     feed(&weir, "produce t -K = -Z", "a=\nb={}\n");
-    assert_eq!(ask(&weir, "GET /kv/v/b?fresh&timeout_ms=1000", &[], "").status, 504);
+    assert_eq!(http(&weir, "GET /kv/v/b?fresh&timeout_ms=1000", &[], "").status, 504);
 
     // A new leader does not know about the pause yet, and must not serve the rows meanwhile.
     let weir = Weir::open(super::kill(weir), &ACLS);
-    assert_eq!(ask(&weir, "GET /kv/v/a", &[], "").status, 503);
-    assert!(reason_of(&weir, "v", "paused").contains("owner User:ANONYMOUS is not allowed to read 't'"));
+    assert_eq!(http(&weir, "GET /kv/v/a", &[], "").status, 503);
+    assert!(await_state(&weir, "v", "paused").contains("owner User:ANONYMOUS is not allowed to read 't'"));
     let commit =
         r#"{"reads":[{"topic":"v","key":"b","revision":null}],"writes":[{"topic":"other","key":"k","put":{}}]}"#;
     for (request, body) in [
@@ -51,7 +51,7 @@ fn a_view_is_paused_and_unreadable_while_its_owner_is_denied() {
         ("GET /kv/v?watch&current", ""),
         ("POST /kv", commit),
     ] {
-        let answer = ask(&weir, request, &[], body);
+        let answer = http(&weir, request, &[], body);
         assert!(
             answer.status == 503 && answer.body.contains("is paused"),
             "{request}: {}",
@@ -64,9 +64,9 @@ fn a_view_is_paused_and_unreadable_while_its_owner_is_denied() {
         ("KEYS *", "view 'v' is paused"),
     ]);
     let folder = tempfile::tempdir().unwrap();
-    assert!(refused(&weir, &format!("kv snapshot v {}", folder.path().display())).contains("is paused"));
+    assert!(run_err(&weir, &format!("kv snapshot v {}", folder.path().display())).contains("is paused"));
     assert!(
-        weir.say(&["cluster", "health", "--output", "json"])
+        weir.cli(&["cluster", "health", "--output", "json"])
             .out
             .contains("view_paused")
     );
@@ -75,7 +75,7 @@ fn a_view_is_paused_and_unreadable_while_its_owner_is_denied() {
         get(&weir, &format!("/kv/v/a?as_of={}", revision.as_str().unwrap())),
         json!({})
     );
-    refused(&weir, "config set weir.view.owner=User:root --topic v");
+    run_err(&weir, "config set weir.view.owner=User:root --topic v");
 
     run(&weir, "acl remove --denying --yes");
     wait(&weir, "v");
@@ -87,7 +87,7 @@ fn followers_and_other_brokers_do_not_serve_a_paused_view() {
     let brokers = super::cluster::cluster(143, &ACLS);
     let first = &brokers[0];
     eventually(
-        || match first.say(&["topic", "create", "t", "-r", "3", "--if-not-exists"]) {
+        || match first.cli(&["topic", "create", "t", "-r", "3", "--if-not-exists"]) {
             said if said.code == Some(0) => Ok(()),
             said => Err(said.err),
         },
@@ -100,9 +100,9 @@ fn followers_and_other_brokers_do_not_serve_a_paused_view() {
     }
     run(first, "acl deny ANONYMOUS read topic:t");
     for view in ["v", "single"] {
-        reason_of(first, view, "paused");
+        await_state(first, view, "paused");
         for broker in &brokers {
-            eventually(|| match ask(broker, &format!("GET /kv/{view}/a"), &[], "") {
+            eventually(|| match http(broker, &format!("GET /kv/{view}/a"), &[], "") {
                 answer if answer.body.contains("is not allowed to read") => Ok(()),
                 answer => Err(answer.body),
             });
@@ -127,9 +127,9 @@ async fn the_owner_cannot_be_forged_or_removed() {
         "config set weir.view.owner=User:ANONYMOUS --topic t",
         "topic alter v --unset weir.view.owner",
     ] {
-        assert!(refused(&weir, command).contains("cannot change the owner"), "{command}");
+        assert!(run_err(&weir, command).contains("cannot change the owner"), "{command}");
     }
-    let over_http = ask(
+    let over_http = http(
         &weir,
         "POST /kv/v",
         &[],
@@ -189,7 +189,7 @@ fn a_user_with_read_on_the_source_can_take_a_view_over() {
     std::fs::write(&login, properties).unwrap();
     let as_ana = |command: &str| format!("{command} --command-config {}", login.path().display());
     let take_over = as_ana("config set weir.view.owner=User:ana --topic v");
-    assert!(refused(&weir, &take_over).contains("cannot change the owner"));
+    assert!(run_err(&weir, &take_over).contains("cannot change the owner"));
     run(&weir, &as_ana("acl allow ana all topic:t"));
     run(&weir, &as_ana("acl deny ANONYMOUS read topic:t"));
     feed(&weir, &as_ana("produce t -K ="), "a={}\n");
@@ -224,15 +224,15 @@ fn errors_do_not_quote_source_records() {
         "view create stops --from t --key id --key-type int --on-error stop",
     );
     run(&weir, "view create skips --from t --key id --key-type int");
-    let detailed = stopped(&weir, "stops");
+    let detailed = await_stopped(&weir, "stops");
     assert_eq!(wait(&weir, "skips")["skipped"], 2);
     run(&weir, "acl deny ANONYMOUS read topic:t");
-    assert_eq!(stopped(&weir, "stops"), "t-0 at offset 0: invalid record");
+    assert_eq!(await_stopped(&weir, "stops"), "t-0 at offset 0: invalid record");
     assert!(detailed.ends_with("the key is not valid for kv.key=int"), "{detailed}");
     for shown in [
         run(&weir, "view list --output json"),
-        weir.say(&["cluster", "health", "--output", "json"]).out,
-        ask(&weir, "GET /kv/stops/1", &[], "").body,
+        weir.cli(&["cluster", "health", "--output", "json"]).out,
+        http(&weir, "GET /kv/stops/1", &[], "").body,
     ] {
         assert!(shown.contains("invalid record") && !shown.contains("kv.key"), "{shown}");
     }

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{feed, get, rows, run, sales, totals, wait};
 use crate::starter::Weir;
 
-/// Each test has its own `subnet`.
+/// Starts three brokers. Each test needs its own `subnet`.
 pub(super) fn cluster(subnet: u8, options: &'static [&'static str]) -> Vec<Weir> {
     let process = 1 + std::process::id() % 250;
     let nodes: Vec<_> = (1..=3)
@@ -35,7 +35,7 @@ fn sums_stay_exact_when_a_leader_is_killed() {
     let mut brokers = cluster(142, &[]);
     let first = &brokers[0];
     super::eventually(
-        || match first.say(&["topic", "create", "sales", "-p", "6", "-r", "3", "--if-not-exists"]) {
+        || match first.cli(&["topic", "create", "sales", "-p", "6", "-r", "3", "--if-not-exists"]) {
             said if said.code == Some(0) => Ok(()),
             said => Err(said.err),
         },
@@ -45,7 +45,7 @@ fn sums_stay_exact_when_a_leader_is_killed() {
         first,
         "view create totals --from sales --group-by shop --sum cents -p 3 -c max.message.bytes=1500",
     );
-    // Two brokers have no replica of this one.
+    // Two of the brokers have no replica of this view.
     run(first, "view create latest --from sales -p 1 -r 1");
     for broker in &brokers {
         assert_eq!(rows(broker, "totals"), totals(500));

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{eventually, feed, rows, rows_at, run, sales, totals};
-use crate::starter::{Weir, said, weir};
+use crate::starter::{Weir, captured, weir};
 
 fn broker_with_totals() -> Weir {
     let weir = Weir::start();
@@ -27,7 +27,7 @@ fn a_restored_view_continues_where_its_backup_ends() {
     let backups = backups.path().to_str().unwrap();
     feed(&old, "produce sales -K =", &sales(100..200));
     old.ok(&["backup", backups], "");
-    let restored = said(
+    let restored = captured(
         weir()
             .args(["restore", backups, "--data-dir"])
             .arg(data.path())
@@ -56,7 +56,7 @@ fn a_link_copies_a_view_as_a_plain_table() {
         &copy,
         &format!("link create dr --bootstrap {} --topics totals", source.kafka),
     );
-    eventually(|| match copy.say(&["kv", "scan", "totals"]) {
+    eventually(|| match copy.cli(&["kv", "scan", "totals"]) {
         said if said.out.lines().count() == 7 && rows_at(&copy, "/kv/totals") == totals(100) => Ok(()),
         said => Err(said.out + &said.err),
     });

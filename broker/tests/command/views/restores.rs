@@ -5,8 +5,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use super::{eventually, feed, get, rows, rows_at, run, sales, stopped, totals};
-use crate::starter::{Weir, said, weir};
+use super::{await_stopped, eventually, feed, get, rows, rows_at, run, sales, totals};
+use crate::starter::{Weir, captured, weir};
 use crate::tiered::open_tiered;
 
 const TIERED: &str = "-c remote.storage.enable=true -c segment.ms=1";
@@ -15,7 +15,7 @@ fn restore(store: &Path, data: &Path, more: &[&str]) -> Result<Value, String> {
     let mut command = weir();
     command.args(["restore", "--from-remote"]).arg(store);
     command.args(["--output=json", "--data-dir"]).arg(data).args(more);
-    let said = said(command.output().unwrap());
+    let said = captured(command.output().unwrap());
     serde_json::from_str(&said.out).map_err(|_| said.err)
 }
 
@@ -66,10 +66,10 @@ fn a_restored_view_keeps_its_totals_or_stops() {
     assert_eq!(rows(&new, "tiered"), totals(1_100));
     assert_eq!(get(&new, "/views/tiered")["owner"], "User:ANONYMOUS");
 
-    assert!(stopped(&new, "untiered").contains("offsets 0 to 899 were deleted"));
+    assert!(await_stopped(&new, "untiered").contains("offsets 0 to 899 were deleted"));
     assert_eq!(rows_at(&new, "/kv/untiered?stale"), json!({}));
 
-    assert!(stopped(&new, "ahead").contains("truncated or restored"));
+    assert!(await_stopped(&new, "ahead").contains("truncated or restored"));
     assert_eq!(rows_at(&new, "/kv/ahead?stale"), totals(1_000));
     feed(&new, "produce local -K =", &sales(1_000..1_100));
     run(&new, "view resume ahead --accept-loss");

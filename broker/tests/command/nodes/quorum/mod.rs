@@ -1,4 +1,4 @@
-//! Which nodes vote on the metadata, and nodes with a single role.
+//! Membership of the metadata quorum, and broker-only and controller-only nodes.
 
 mod nodes;
 
@@ -6,18 +6,18 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::starter::{said, weir};
+use crate::starter::{captured, weir};
 pub(crate) use nodes::Nodes;
 
-const BOTH: &str = "broker,controller";
+const COMBINED: &str = "broker,controller";
 
-/// The tests that take long run only in `./test all`.
+/// Whether to run the slow tests, as `./test all` does.
 pub(crate) fn is_full_size() -> bool {
     std::env::var("WEIR_TEST_SIZE").is_ok_and(|size| size == "full")
 }
 
-/// The nodes that the metadata cannot do without, by `cluster status`.
-fn needed(status: &Value) -> Vec<i64> {
+/// Returns the nodes without which the metadata would lose its quorum, according to `cluster status`.
+fn critical_voters(status: &Value) -> Vec<i64> {
     let nodes = status["nodes"].as_array().into_iter().flatten();
     let is_needed = |node: &&Value| {
         node["needed_by"]
@@ -29,20 +29,20 @@ fn needed(status: &Value) -> Vec<i64> {
 }
 
 #[test]
-fn a_replaced_node_gets_its_vote_back_and_the_loss_of_a_rack_leaves_a_controller() {
+fn replaced_node_becomes_voter_again_and_quorum_survives_rack_loss() {
     let mut nodes = Nodes::new(210);
     let list = nodes.voters(&[1, 2, 3]);
     for (id, rack) in [(1, "a"), (2, "b"), (3, "c"), (4, "a")] {
-        nodes.add(id, BOTH, &[&list, &format!("broker.rack={rack}")]);
+        nodes.add(id, COMBINED, &[&list, &format!("broker.rack={rack}")]);
     }
     nodes.await_ready();
     nodes.await_voters(2, &[1, 2, 3]);
 
     nodes.kill(3);
     fs::remove_dir_all(nodes.data_dir(3)).unwrap();
-    nodes.insist(2, &["cluster", "replace", "3", "--yes"]);
+    nodes.retry(2, &["cluster", "replace", "3", "--yes"]);
     nodes.await_voters(2, &[1, 2, 4]);
-    let shown = nodes.insist(2, &["cluster", "status"]);
+    let shown = nodes.retry(2, &["cluster", "status"]);
     assert!(shown.contains("1,2,4 (listed: 1,2,3)"), "{shown}");
     nodes.start(3);
     nodes.await_ready();
@@ -51,7 +51,7 @@ fn a_replaced_node_gets_its_vote_back_and_the_loss_of_a_rack_leaves_a_controller
 
     nodes.kill(1);
     nodes.kill(4);
-    nodes.insist(2, &["config", "set", "--all-brokers", "log.retention.ms=1000000"]);
+    nodes.retry(2, &["config", "set", "--all-brokers", "log.retention.ms=1000000"]);
 }
 
 #[test]
@@ -74,26 +74,28 @@ fn controllers_hold_no_partitions_and_brokers_do_not_vote() {
     );
 
     // Two brokers are too few for the default of three replicas. The brokers' settings apply.
-    nodes.insist(4, &["topic", "create", "t"]);
-    nodes.insist(5, &["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"]);
+    nodes.retry(4, &["topic", "create", "t"]);
+    nodes.retry(5, &["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"]);
     let status = nodes.json(5, &["cluster", "status"]);
     let replicas = status["nodes"].as_array().unwrap().iter().map(|node| &node["replicas"]);
     assert_eq!(Vec::from_iter(replicas), [0, 0, 0, 3, 3], "{status}");
-    let refused = nodes.say(4, &["topic", "create", "u", "--replication-factor", "3"]);
+    let refused = nodes.cli(4, &["topic", "create", "u", "--replication-factor", "3"]);
     assert!(refused.err.contains("only 2 broker"), "{}", refused.err);
-    let health = nodes.insist(4, &["cluster", "health"]);
+    let health = nodes.retry(4, &["cluster", "health"]);
     assert!(health.contains("2 brokers"), "{health}");
 
     // A controller with a lost disk is replaced by its successor, not by a broker.
     nodes.kill(3);
     fs::remove_dir_all(nodes.data_dir(3)).unwrap();
-    let replaced = nodes.insist(4, &["cluster", "replace", "3", "--yes"]);
+    let replaced = nodes.retry(4, &["cluster", "replace", "3", "--yes"]);
     assert!(replaced.contains("empty --data-dir"), "{replaced}");
     nodes.await_voters(4, &[1, 2]);
     nodes.start(3);
     nodes.await_ready();
     nodes.wait_for("three voters in sync", || {
-        needed(&nodes.await_voters(4, &[1, 2, 3])).is_empty().then_some(())
+        critical_voters(&nodes.await_voters(4, &[1, 2, 3]))
+            .is_empty()
+            .then_some(())
     });
 
     // A broker comes back at another peer port, while the first controller is down.
@@ -101,7 +103,7 @@ fn controllers_hold_no_partitions_and_brokers_do_not_vote() {
     nodes.kill(5);
     nodes.start(5);
     nodes.await_ready();
-    nodes.insist(5, &["config", "set", "--topic", "t", "retention.ms=1000000"]);
+    nodes.retry(5, &["config", "set", "--topic", "t", "retention.ms=1000000"]);
 }
 
 #[test]
@@ -112,7 +114,7 @@ fn one_controller_serves_three_brokers() {
     nodes.await_ready();
     (2..=4).for_each(|id| nodes.add(id, "broker", &[&list]));
     nodes.await_ready();
-    nodes.insist(2, &["topic", "create", "t"]);
+    nodes.retry(2, &["topic", "create", "t"]);
     let status = nodes.await_voters(2, &[1]);
     let replicas = status["nodes"].as_array().unwrap().iter().map(|node| &node["replicas"]);
     assert_eq!(Vec::from_iter(replicas), [0, 1, 1, 1], "{status}");
@@ -127,7 +129,7 @@ fn one_controller_serves_three_brokers() {
 
     nodes.kill(1);
     nodes.wait_for("the reason why no topic can be created", || {
-        let refused = nodes.say(2, &["topic", "create", "u", "--timeout", "5"]);
+        let refused = nodes.cli(2, &["topic", "create", "u", "--timeout", "5"]);
         refused.err.contains("No controller is active").then_some(())
     });
 }
@@ -136,7 +138,7 @@ fn one_controller_serves_three_brokers() {
 fn a_dedicated_controller_applies_the_brokers_defaults_and_promotes_a_link() {
     let mut source = Nodes::new(218);
     let list = source.voters(&[1]);
-    source.add(1, BOTH, &[&list]);
+    source.add(1, COMBINED, &[&list]);
     let mut nodes = Nodes::new(219);
     let list = nodes.voters(&[1]);
     nodes.add(1, "controller", &[&list]);
@@ -149,9 +151,9 @@ fn a_dedicated_controller_applies_the_brokers_defaults_and_promotes_a_link() {
     }
     source.await_ready();
     nodes.await_ready();
-    source.insist(1, &["topic", "create", "mirror"]);
+    source.retry(1, &["topic", "create", "mirror"]);
     let address = source.client_address(1);
-    nodes.insist(
+    nodes.retry(
         2,
         &[
             "link",
@@ -169,9 +171,9 @@ fn a_dedicated_controller_applies_the_brokers_defaults_and_promotes_a_link() {
     });
 
     // The source's retention is the controller's default, but not the brokers'.
-    let retention = nodes.insist(2, &["config", "get", "--topic", "mirror", "retention.ms"]);
+    let retention = nodes.retry(2, &["config", "get", "--topic", "mirror", "retention.ms"]);
     assert!(retention.contains("604800000"), "{retention}");
-    nodes.insist(2, &["kv", "put", "table", "key", "{}"]);
+    nodes.retry(2, &["kv", "put", "table", "key", "{}"]);
     for topic in ["mirror", "table"] {
         let described = nodes.json(2, &["topic", "describe", topic]);
         assert_eq!(described[0]["replication_factor"], 2, "{described}");
@@ -179,7 +181,7 @@ fn a_dedicated_controller_applies_the_brokers_defaults_and_promotes_a_link() {
 
     // Without --force, a promotion waits until the source has been idle for three seconds.
     let force: &[&str] = if is_full_size() { &[] } else { &["--force", "--yes"] };
-    nodes.insist(2, &[&["link", "promote", "l"], force].concat());
+    nodes.retry(2, &[&["link", "promote", "l"], force].concat());
 }
 
 #[test]
@@ -189,28 +191,29 @@ fn five_voters_tolerate_two_failures_and_are_recovered_after_three() {
     }
     let mut nodes = Nodes::new(213);
     let (all, list) = ([1, 2, 3, 4, 5], nodes.voters(&[1, 2, 3, 4, 5]));
-    all.into_iter().for_each(|id| nodes.add(id, BOTH, &[&list]));
+    all.into_iter().for_each(|id| nodes.add(id, COMBINED, &[&list]));
     nodes.await_ready();
     nodes.await_voters(5, &all);
-    nodes.insist(5, &["topic", "create", "t", "--replication-factor", "5"]);
+    nodes.retry(5, &["topic", "create", "t", "--replication-factor", "5"]);
     let await_needed = |nodes: &Nodes, dead: usize, expected: &[i64]| {
         nodes.wait_for(&format!("{expected:?} to be needed"), || {
             let status = nodes.await_voters(5, &all);
             let listed = status["nodes"].as_array()?.iter();
-            (listed.filter(|node| node["lives"] == false).count() == dead && needed(&status) == expected).then_some(())
+            (listed.filter(|node| node["lives"] == false).count() == dead && critical_voters(&status) == expected)
+                .then_some(())
         });
     };
     nodes.kill(1);
     await_needed(&nodes, 1, &[]);
     nodes.kill(2);
     await_needed(&nodes, 2, &[3, 4, 5]);
-    nodes.insist(5, &["config", "set", "--topic", "t", "retention.ms=1000000"]);
+    nodes.retry(5, &["config", "set", "--topic", "t", "retention.ms=1000000"]);
 
     (3..=5).for_each(|id| nodes.kill(id));
     let recover = |id, more: &[&str]| {
         let mut command = weir();
         command.args(["cluster", "recover", "--output", "json", "--data-dir"]);
-        let said = said(command.arg(nodes.data_dir(id)).args(more).output().unwrap());
+        let said = captured(command.arg(nodes.data_dir(id)).args(more).output().unwrap());
         let report: Value = serde_json::from_str(&said.out).expect(&said.err);
         (report["epoch"].as_u64(), report["entries"].as_u64())
     };
@@ -219,14 +222,14 @@ fn five_voters_tolerate_two_failures_and_are_recovered_after_three() {
     (4..=5).for_each(|id| nodes.start(id));
     nodes.await_ready();
     nodes.await_voters(5, &[best]);
-    nodes.insist(5, &["cluster", "recover", "--accept-loss"]);
+    nodes.retry(5, &["cluster", "recover", "--accept-loss"]);
     for id in 1..=3 {
         fs::remove_dir_all(nodes.data_dir(id)).unwrap();
-        nodes.insist(5, &["cluster", "replace", &id.to_string(), "--yes"]);
+        nodes.retry(5, &["cluster", "replace", &id.to_string(), "--yes"]);
         nodes.start(id);
     }
     nodes.await_ready();
     await_needed(&nodes, 0, &[]);
-    let settings = nodes.insist(1, &["config", "get", "--topic", "t", "retention.ms"]);
+    let settings = nodes.retry(1, &["config", "get", "--topic", "t", "retention.ms"]);
     assert!(settings.contains("1000000"), "{settings}");
 }

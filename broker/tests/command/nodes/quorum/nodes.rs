@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::starter::{Said, said, weir};
+use crate::starter::{CliOutput, captured, weir};
 
 /// Generous, for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The running nodes are killed with it.
+/// A test cluster. Dropping it kills its nodes.
 pub(crate) struct Nodes {
     /// The addresses without their last byte, which is the node id.
     network: String,
@@ -49,13 +49,13 @@ impl Nodes {
         self.folder.path().join(format!("{id}.{suffix}"))
     }
 
-    /// The setting that lists these nodes with their ids.
+    /// Returns the `controller.quorum.voters` setting for these nodes.
     pub(crate) fn voters(&self, ids: &[i32]) -> String {
         let entries = ids.iter().map(|id| format!("{id}@{}", self.controller_address(*id)));
         format!("controller.quorum.voters={}", Vec::from_iter(entries).join(","))
     }
 
-    /// The setting that lists them by address.
+    /// Returns the `controller.quorum.bootstrap.servers` setting for these nodes.
     pub(crate) fn bootstrap_servers(&self, ids: &[i32]) -> String {
         let entries = ids.iter().map(|id| self.controller_address(*id));
         format!(
@@ -64,7 +64,7 @@ impl Nodes {
         )
     }
 
-    /// Writes a node's file, with the listeners that its roles have in Kafka, and starts it.
+    /// Writes a node's properties file, with Kafka's listeners for its roles, and starts the node.
     pub(crate) fn add(&mut self, id: i32, roles: &str, settings: &[&str]) {
         let listener = |role: &str| match role {
             "broker" => format!("CLIENTS://{}", self.client_address(id)),
@@ -100,7 +100,7 @@ impl Nodes {
 
     pub(crate) fn kill(&mut self, id: i32) {
         let mut process = self.running.remove(&id).unwrap();
-        // It may have ended.
+        // The process may have exited already.
         let _ = process.kill();
         process.wait().unwrap();
     }
@@ -109,33 +109,33 @@ impl Nodes {
         fs::read_to_string(self.file(id, "log")).unwrap()
     }
 
-    /// Runs a tool against one broker.
-    pub(crate) fn say(&self, id: i32, args: &[&str]) -> Said {
+    /// Runs a CLI command against broker `id`.
+    pub(crate) fn cli(&self, id: i32, args: &[&str]) -> CliOutput {
         let mut command = weir();
         command.env("WEIR_BOOTSTRAP", self.client_address(id)).args(args);
-        said(command.output().unwrap())
+        captured(command.output().unwrap())
     }
 
-    /// What a tool prints as JSON; null if it fails.
+    /// Returns a CLI command's JSON output, or null if it fails.
     pub(crate) fn json(&self, id: i32, args: &[&str]) -> Value {
-        let said = self.say(id, &[args, &["--output", "json"]].concat());
+        let said = self.cli(id, &[args, &["--output", "json"]].concat());
         serde_json::from_str(&said.out).unwrap_or_default()
     }
 
-    /// Repeats a tool until it succeeds.
+    /// Retries a CLI command until it succeeds.
     #[track_caller]
-    pub(crate) fn insist(&self, id: i32, args: &[&str]) -> String {
+    pub(crate) fn retry(&self, id: i32, args: &[&str]) -> String {
         self.wait_for(&args.join(" "), || {
-            let said = self.say(id, args);
+            let said = self.cli(id, args);
             (said.code == Some(0)).then_some(said.out)
         })
     }
 
     #[track_caller]
-    pub(crate) fn wait_for<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    pub(crate) fn wait_for<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         let begun = Instant::now();
         loop {
-            if let Some(found) = look() {
+            if let Some(found) = poll() {
                 return found;
             }
             if begun.elapsed() > TIMEOUT {
