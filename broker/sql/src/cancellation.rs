@@ -1,7 +1,7 @@
 //! Stops a query after a timeout, a cancel request or a disconnect.
 //!
-//! Aborting its task takes effect only at the next `await`. So whatever can compute for long without one checks this flag: the
-//! parser, the binder, the optimizers, expressions, joins and window functions.
+//! Aborting the query's task takes effect only at the next `await`, so long-running synchronous code polls this flag:
+//! the parser, the binder, the optimizers, expressions, joins and window functions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! The statements that return no rows: those on transactions, settings, prepared statements and portals.
+//! Parses utility statements, which return no rows: transaction control, `SET`, `DEALLOCATE`, `CLOSE` and the like.
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -6,12 +6,12 @@ use crate::settings::Change;
 use crate::statement::{is_keyword, word};
 use crate::{Error, Fault, Result};
 
-/// Of the names of savepoints, which a session keeps.
+/// Bounds the memory that a session uses for savepoint names.
 const MAX_NAME_BYTES: usize = 255;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Command {
-    /// With its command tag.
+    /// The command tag and the setting changes.
     Set(&'static str, Vec<Change>),
     ResetAll,
     Begin(&'static str, Vec<Change>),
@@ -23,17 +23,17 @@ pub(crate) enum Command {
     Savepoint(String),
     Release(String),
     RollbackTo(String),
-    /// One prepared statement, or all.
+    /// Deallocates the named prepared statement, or all if `None`.
     Deallocate(Option<String>),
-    /// One portal, or all.
+    /// Closes the named portal, or all if `None`.
     Close(Option<String>),
     DiscardAll,
-    /// It removes what cannot exist here. Only its tag is sent.
-    Nothing(&'static str),
+    /// A statement with no effect in Weir, such as `DISCARD TEMP`. Only its command tag is sent.
+    NoOp(&'static str),
 }
 
 impl Command {
-    /// Returns nothing if the first word begins no command.
+    /// Returns `None` if the tokens are not a utility statement.
     pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<Self>> {
         let tokens: Vec<_> = tokens.iter().map(|it| &it.token).collect();
         let words: Vec<_> = tokens.iter().map(|token| word(token)).collect();
@@ -66,7 +66,7 @@ impl Command {
             ("set", ["session", "characteristics", "as", "transaction", modes @ ..], _) => {
                 Command::Set("SET", transaction_modes(modes, false)?)
             }
-            ("set", ["constraints", "all", "deferred" | "immediate"], _) => Command::Nothing("SET CONSTRAINTS"),
+            ("set", ["constraints", "all", "deferred" | "immediate"], _) => Command::NoOp("SET CONSTRAINTS"),
             ("set", ["session" | "local", next, ..], _) if !matches!(*next, "authorization" | ".") => {
                 Command::Set("SET", vec![assignment(&tokens[2..], words[1] == "local")?])
             }
@@ -74,19 +74,19 @@ impl Command {
             ("reset", ["all"], _) => Command::ResetAll,
             ("reset", ..) => {
                 let change = Change {
-                    name: only_name(&tokens[1..])?,
+                    name: bare_setting_name(&tokens[1..])?,
                     value: None,
                     is_local: false,
                 };
                 Command::Set("RESET", vec![change])
             }
             ("discard", ["all"], _) => Command::DiscardAll,
-            ("discard", ["plans"], _) => Command::Nothing("DISCARD PLANS"),
-            ("discard", ["sequences"], _) => Command::Nothing("DISCARD SEQUENCES"),
-            ("discard", ["temp" | "temporary"], _) => Command::Nothing("DISCARD TEMP"),
+            ("discard", ["plans"], _) => Command::NoOp("DISCARD PLANS"),
+            ("discard", ["sequences"], _) => Command::NoOp("DISCARD SEQUENCES"),
+            ("discard", ["temp" | "temporary"], _) => Command::NoOp("DISCARD TEMP"),
             ("deallocate", [name] | ["prepare", name], _) => Command::Deallocate(name_or_all(name)),
             ("close", [name], _) => Command::Close(name_or_all(name)),
-            ("unlisten", [_], _) => Command::Nothing("UNLISTEN"),
+            ("unlisten", [_], _) => Command::NoOp("UNLISTEN"),
             ("declare" | "fetch" | "move" | "prepare" | "execute" | "listen", ..)
             | ("commit" | "rollback", ["prepared", ..], _) => {
                 let statement = if words.get(1) == Some(&"prepared") {
@@ -100,21 +100,21 @@ impl Command {
         }))
     }
 
-    /// Whether it can run in a failed transaction.
+    /// Whether the command may run in an aborted transaction.
     pub(crate) fn is_allowed_after_failure(&self) -> bool {
         matches!(self, Command::End { .. } | Command::RollbackTo(_))
     }
 }
 
-/// The name of a setting, as in `SHOW` and `RESET`.
-pub(crate) fn only_name(tokens: &[&Token]) -> Result<String> {
+/// Parses the argument of `SHOW` or `RESET`: a setting's name and nothing else.
+pub(crate) fn bare_setting_name(tokens: &[&Token]) -> Result<String> {
     match setting_name(tokens)? {
         (name, []) => Ok(name),
         (_, rest) => Err(syntax_error(rest)),
     }
 }
 
-/// Of these, only the isolation level has an effect: nothing can be written, whatever the access mode.
+/// Parses transaction modes. Only the isolation level has an effect, because SQL is read-only in any access mode.
 fn transaction_modes(mut words: &[&str], is_local: bool) -> Result<Vec<Change>> {
     let mut changes = Vec::new();
     while let [first, ..] = words {
@@ -145,7 +145,7 @@ fn transaction_modes(mut words: &[&str], is_local: bool) -> Result<Vec<Change>> 
     Ok(changes)
 }
 
-/// A name and the tokens after it.
+/// Parses a setting's name and returns it with the remaining tokens.
 fn setting_name<'a, 't>(tokens: &'a [&'t Token]) -> Result<(String, &'a [&'t Token])> {
     const PHRASES: [(&[&str], &str); 3] = [
         (&["time", "zone"], "TimeZone"),
@@ -169,7 +169,7 @@ fn setting_name<'a, 't>(tokens: &'a [&'t Token]) -> Result<(String, &'a [&'t Tok
     Ok((name, rest))
 }
 
-/// What follows `SET`.
+/// Parses the tokens after `SET`.
 fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
     let (name, rest) = setting_name(tokens)?;
     let (name, value) = match (name.as_str(), rest) {
@@ -191,7 +191,7 @@ fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
                 [only @ (Token::Word(_) | Token::SingleQuotedString(_))] if is_path => {
                     Ok(values::quote_identifier(&word(only)))
                 }
-                // PostgreSQL requires quotes around `5s` or `my-app`.
+                // Accept an unquoted `5s` or `my-app`, although PostgreSQL requires quotes.
                 tokens => Ok(tokens.iter().map(|token| word(token)).collect()),
             });
             Some(items.collect::<Result<Vec<_>>>()?.join(", "))
@@ -214,7 +214,7 @@ fn interval_hours(text: &str, fields: &[&Token]) -> Result<String> {
     if interval.months != 0 || interval.days != 0 {
         return Err(Fault::Data.with_code("22023", "a time zone interval cannot have months or days"));
     }
-    // Hours are truncated to seconds, so half a second more makes up for rounding.
+    // The value is later truncated to whole seconds, so add half a second to absorb floating-point error.
     let seconds = (interval.micros / 1_000_000) as f64;
     Ok(((seconds + 0.5_f64.copysign(seconds)) / 3600.0).to_string())
 }

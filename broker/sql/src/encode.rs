@@ -1,4 +1,4 @@
-//! Rows as clients get them: as JSON, or as PostgreSQL's messages with values as text or binary.
+//! Encodes result rows as JSON, or as PostgreSQL `DataRow` messages in text or binary format.
 
 use std::io::Write;
 
@@ -14,15 +14,16 @@ use crate::{Fault, Result};
 /// The encoding of result rows.
 #[derive(Debug, Clone)]
 pub(crate) enum RowFormat {
-    /// Each as a list, with a comma before it.
+    /// Each row is a JSON array preceded by a comma.
     Json,
-    /// Each as a message. Which columns are binary: said of none, of all at once, or of each.
+    /// Each row is a `DataRow`. The flags select binary format as in `Bind`: none (all text), one for all columns, or
+    /// one per column.
     Postgres(Vec<bool>),
 }
 
-/// Whether the value at a place is binary, by a list such as that of [`RowFormat::Postgres`].
-pub(crate) fn is_binary(formats: &[bool], place: usize) -> bool {
-    formats.get(place).or(formats.first()) == Some(&true)
+/// Whether column `index` is binary, given flags as in [`RowFormat::Postgres`].
+pub(crate) fn is_binary(formats: &[bool], index: usize) -> bool {
+    formats.get(index).or(formats.first()) == Some(&true)
 }
 
 /// Writes the rows of one result.
@@ -33,7 +34,7 @@ pub(crate) struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    /// Counts `out` after each value, because many columns can share one long value.
+    /// Encodes one row. Reserves memory for `out` after each value, because many columns can share one long value.
     pub(crate) fn write(
         &self,
         batch: &RecordBatch,
@@ -41,28 +42,28 @@ impl Encoder<'_> {
         out: &mut Vec<u8>,
         memory: &MemoryReservation,
     ) -> Result<()> {
-        let count = |out: &Vec<u8>| match out.len() > memory.size() {
+        let reserve = |out: &Vec<u8>| match out.len() > memory.size() {
             true => memory.try_resize(out.capacity()),
             false => Ok(()),
         };
         let columns = batch.columns().iter().zip(self.types).enumerate();
         let RowFormat::Postgres(formats) = self.format else {
             out.extend_from_slice(b",[");
-            for (place, (array, of)) in columns {
-                out.extend((place > 0).then_some(b','));
+            for (index, (array, of)) in columns {
+                out.extend((index > 0).then_some(b','));
                 self.json(array, *of, row, out)?;
-                count(out)?;
+                reserve(out)?;
             }
             out.push(b']');
             return Ok(());
         };
         out.push(b'D');
-        sized(out, 4, |out| {
+        length_prefixed(out, 4, |out| {
             out.put_u16(self.types.len() as u16);
-            for (place, (array, of)) in columns {
-                match (array.is_null(row), is_binary(formats, place)) {
+            for (index, (array, of)) in columns {
+                match (array.is_null(row), is_binary(formats, index)) {
                     (true, _) => out.put_i32(-1),
-                    (false, true) => sized(out, 0, |out| {
+                    (false, true) => length_prefixed(out, 0, |out| {
                         Ok(values::to_binary(
                             *of,
                             &arrays::get(array, *of, row)?,
@@ -70,9 +71,9 @@ impl Encoder<'_> {
                             out,
                         )?)
                     })?,
-                    (false, false) => sized(out, 0, |out| self.text(array, *of, row, out))?,
+                    (false, false) => length_prefixed(out, 0, |out| self.text(array, *of, row, out))?,
                 }
-                count(out)?;
+                reserve(out)?;
             }
             Ok(())
         })
@@ -87,14 +88,14 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Finite numbers and booleans are JSON's. All else is a string.
+    /// Writes finite numbers and booleans as native JSON values, and other types as strings.
     fn json(&self, array: &ArrayRef, of: Type, row: usize, out: &mut Vec<u8>) -> Result<()> {
         let text = match arrays::get(array, of, row)? {
             Value::Null => return Ok(write!(out, "null")?),
             Value::Bool(truth) => return Ok(write!(out, "{truth}")?),
             Value::Text(text) if of != Type::Char => text,
             value if matches!(of, Type::Timestamp | Type::TimestampTz) => {
-                with_whole_milliseconds(values::to_iso(of, &value, self.session))
+                pad_fraction(values::to_iso(of, &value, self.session))
             }
             value => values::to_text(of, &value, self.session)?,
         };
@@ -109,8 +110,8 @@ impl Encoder<'_> {
     }
 }
 
-/// Over HTTP, a fraction of a second has three or six digits.
-fn with_whole_milliseconds(mut timestamp: String) -> String {
+/// Pads fractional seconds to three or six digits, as the HTTP API returns them.
+fn pad_fraction(mut timestamp: String) -> String {
     if let Some(point) = timestamp.find('.') {
         let digits = timestamp[point + 1..].bytes().take_while(u8::is_ascii_digit).count();
         timestamp.insert_str(point + 1 + digits, &"0".repeat(digits.next_multiple_of(3) - digits));
@@ -118,13 +119,13 @@ fn with_whole_milliseconds(mut timestamp: String) -> String {
     timestamp
 }
 
-/// Writes something after its length, which counts this many bytes more.
-fn sized(out: &mut Vec<u8>, more: usize, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
+/// Prefixes the output of `write` with its length plus `extra`, as a 32-bit integer.
+fn length_prefixed(out: &mut Vec<u8>, extra: usize, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
     let at = out.len();
     out.put_i32(0);
     write(out)?;
     let length =
-        i32::try_from(out.len() - at - 4 + more).map_err(|_| Fault::TooLarge.because("a row exceeds 2 GiB"))?;
+        i32::try_from(out.len() - at - 4 + extra).map_err(|_| Fault::TooLarge.because("a row exceeds 2 GiB"))?;
     out[at..at + 4].copy_from_slice(&length.to_be_bytes());
     Ok(())
 }

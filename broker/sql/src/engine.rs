@@ -1,7 +1,7 @@
-//! The threads that queries run on, and the limits of all of them together.
+//! The query thread pool, and the limits that all queries share.
 //!
-//! Invariant: a query ends when its time is over, or when who waits for it is dropped; a panic ends it alone. It keeps its place until
-//! then, and has the only memory that grows with the data.
+//! Invariant: a query stops when it times out or its handle is dropped, and a panic fails only that query. Until then
+//! it holds its concurrency permit, and owns all memory that grows with the data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,57 +26,55 @@ use crate::settings::Settings;
 use crate::statement::{Query, Statement};
 use crate::{Error, Fault, Result, Source};
 
-/// Address space, of which the deepest query that is taken touches a part.
+/// Only virtual memory: even the deepest accepted query touches just part of it.
 const STACK_BYTES: usize = 128 << 20;
-/// Of an answer in JSON.
+/// The maximum size of a JSON response.
 const MAX_JSON_BYTES: usize = 64 << 20;
 
-/// What queries may take.
+/// Resource limits for queries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// So many run at once.
+    /// The maximum number of concurrent queries.
     pub queries: usize,
-    /// Of all together.
+    /// The memory budget that all queries share.
     pub memory_bytes: usize,
-    /// Of each, with its wait for a place.
+    /// The timeout of each query, including time spent queued.
     pub time: Duration,
 }
 
-/// Answers queries. It has no threads before the first one.
+/// Runs queries. Its threads start with the first query.
 pub struct Engine {
     limits: Limits,
-    started: Mutex<Option<(Runtime, Arc<Shared>)>>,
+    runtime: Mutex<Option<(Runtime, Arc<EngineState>)>>,
     pub(crate) sessions: Sessions,
 }
 
-/// What all queries share.
-pub(crate) struct Shared {
+pub(crate) struct EngineState {
     pub(crate) environment: Arc<RuntimeEnv>,
-    pub(crate) shapes: Arc<SchemaCache>,
+    pub(crate) schemas: Arc<SchemaCache>,
     pub(crate) max_value_bytes: usize,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 impl Engine {
-    /// One with these limits.
     pub fn new(limits: Limits) -> Self {
         Engine {
             limits,
-            started: Mutex::default(),
+            runtime: Mutex::default(),
             sessions: Sessions::default(),
         }
     }
 
-    /// Answers one query as `{"columns":[{"name","type"},…],"rows":[[…],…]}`.
+    /// Runs one query and returns `{"columns":[{"name","type"},…],"rows":[[…],…]}`.
     pub async fn json(&self, source: Arc<dyn Source>, text: &str) -> Result<Vec<u8>> {
-        let Ok([Statement::Query(query)]) = <[_; 1]>::try_from(Statement::read(text)?) else {
+        let Ok([Statement::Query(query)]) = <[_; 1]>::try_from(Statement::split(text)?) else {
             return Err(Fault::Invalid
                 .because("send exactly one query; SET, BEGIN and sessions require the PostgreSQL protocol"));
         };
         source.admit().await?;
         let mut running = self.start(source, Settings::default(), query, Some(RowFormat::Json))?;
-        let head = running.head().await?;
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let header = running.header().await?;
+        let (mut chunks, mut bytes) = (Vec::new(), 0);
         while let Some(rows) = running.rows().await? {
             bytes += rows.bytes.len();
             if bytes > MAX_JSON_BYTES {
@@ -84,81 +82,90 @@ impl Engine {
                     "the result exceeds the HTTP limit of {MAX_JSON_BYTES} bytes; add a LIMIT or use the PostgreSQL protocol"
                 )));
             }
-            all.push(rows);
+            chunks.push(rows);
         }
-        let columns = head.names.iter().zip(&head.types);
+        let columns = header.names.iter().zip(&header.types);
         let columns: Value = columns
             .map(|(name, of)| json!({"name": name, "type": of.to_string()}))
             .collect();
-        let mut answer = format!("{{\"columns\":{columns},\"rows\":[").into_bytes();
-        answer.reserve(bytes + 3);
-        for (place, rows) in all.iter().enumerate() {
-            // No comma stands before the first row.
-            answer.extend_from_slice(rows.bytes.get(usize::from(place == 0)..).unwrap_or_default());
+        let mut response = format!("{{\"columns\":{columns},\"rows\":[").into_bytes();
+        response.reserve(bytes + 3);
+        for (index, rows) in chunks.iter().enumerate() {
+            // Skip the comma before the first row.
+            response.extend_from_slice(rows.bytes.get(usize::from(index == 0)..).unwrap_or_default());
         }
-        answer.extend_from_slice(b"]}\n");
-        Ok(answer)
+        response.extend_from_slice(b"]}\n");
+        Ok(response)
     }
 
-    /// Has a query run; without a form, described.
+    /// Starts a query. If `row_format` is `None`, the query is only described.
     pub(crate) fn start(
         &self,
         source: Arc<dyn Source>,
         settings: Settings,
         query: Query,
-        form: Option<RowFormat>,
-    ) -> Result<Running> {
-        let mut started = self.started.lock();
+        row_format: Option<RowFormat>,
+    ) -> Result<RunningQuery> {
+        let mut started = self.runtime.lock();
         let (runtime, shared) = match &mut *started {
             Some(started) => started,
-            None => started.insert(self.set_up()?),
+            None => started.insert(self.build_runtime()?),
         };
-        let (time, limit) = match settings.timeout().filter(|asked| *asked < self.limits.time) {
-            Some(asked) => (asked, "statement_timeout"),
+        let (timeout, limit) = match settings
+            .statement_timeout()
+            .filter(|requested| *requested < self.limits.time)
+        {
+            Some(requested) => (requested, "statement_timeout"),
             None => (self.limits.time, "weir.sql.timeout.ms"),
         };
-        let late = Fault::Late.because(format!("the query timed out after {} ms ({limit})", time.as_millis()));
-        let end = Instant::now() + time;
-        // An answer of one piece fits, so that its place is free whenever it is read.
-        let (sender, pieces) = mpsc::channel(3);
+        let timeout_error = Fault::Late.because(format!(
+            "the query timed out after {} ms ({limit})",
+            timeout.as_millis()
+        ));
+        let deadline = Instant::now() + timeout;
+        // The header, one chunk and the end marker fit, so a small query releases its permit without waiting for the
+        // client.
+        let (sender, outputs) = mpsc::channel(3);
         let cancellation = Cancellation::default();
         let job = Job {
             shared: shared.clone(),
             source,
             settings,
             query,
-            form,
+            format: row_format,
             cancellation: cancellation.clone(),
             copy_batch_rows: Arc::new(COPY_BATCH_ROWS.into()),
         };
         let work = async move {
-            let _place = job.shared.places.acquire().await;
-            let ended = job.run(&sender).await;
-            let _ = sender.send(JobOutput::End(ended)).await;
+            let _permit = job.shared.permits.acquire().await;
+            let result = job.run(&sender).await;
+            let _ = sender.send(JobOutput::End(result)).await;
         };
-        let task = runtime.spawn(async move { timeout_at(end, work).await }).abort_handle();
-        // On the caller's runtime, because all query threads can be busy.
+        let task = runtime
+            .spawn(async move { timeout_at(deadline, work).await })
+            .abort_handle();
+        // The timer runs on the caller's runtime, because all query threads may be busy.
         let timed = cancellation.clone();
         let timer = tokio::spawn(async move {
-            sleep_until(end).await;
+            sleep_until(deadline).await;
             timed.cancel();
         });
-        Ok(Running {
-            pieces,
+        Ok(RunningQuery {
+            outputs,
             tasks: [task, timer.abort_handle()],
-            end,
-            late,
+            deadline,
+            timeout_error,
             cancellation,
         })
     }
 
-    fn set_up(&self) -> Result<(Runtime, Arc<Shared>)> {
-        // Nothing is written aside: it would lie outside of the data directory, and of its encryption.
+    fn build_runtime(&self) -> Result<(Runtime, Arc<EngineState>)> {
+        // Spilling is disabled: spill files would be outside the data directory, and unencrypted.
         let environment = RuntimeEnvBuilder::new()
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
             .with_memory_pool(Arc::new(GreedyMemoryPool::new(self.limits.memory_bytes)))
             .build_arc()?;
-        // The other half is for producers and consumers.
+        // Leave half of the cores to producers and consumers.
         let threads = std::thread::available_parallelism().map_or(2, |all| (all.get() / 2).max(2));
         let runtime = Builder::new_multi_thread()
             .worker_threads(threads)
@@ -168,11 +175,11 @@ impl Engine {
             .build();
         let runtime =
             runtime.map_err(|error| Fault::Unavailable.because(format!("cannot start the query threads: {error}")))?;
-        let shared = Shared {
+        let shared = EngineState {
             environment,
-            shapes: Arc::default(),
+            schemas: Arc::default(),
             max_value_bytes: self.limits.memory_bytes / 8,
-            places: Semaphore::new(self.limits.queries),
+            permits: Semaphore::new(self.limits.queries),
         };
         Ok((runtime, Arc::new(shared)))
     }
@@ -180,59 +187,59 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        if let Some((runtime, _)) = self.started.get_mut().take() {
+        if let Some((runtime, _)) = self.runtime.get_mut().take() {
             runtime.shutdown_background();
         }
     }
 }
 
-/// A query that runs as long as this is kept.
-pub(crate) struct Running {
-    pieces: mpsc::Receiver<JobOutput>,
+/// The handle of a running query. Dropping it cancels the query.
+pub(crate) struct RunningQuery {
+    outputs: mpsc::Receiver<JobOutput>,
     tasks: [AbortHandle; 2],
-    end: Instant,
-    late: Error,
+    deadline: Instant,
+    timeout_error: Error,
     cancellation: Cancellation,
 }
 
-impl Running {
-    /// What its columns are. It is asked first.
-    pub(crate) async fn head(&mut self) -> Result<ResultHeader> {
+impl RunningQuery {
+    /// Waits for the result's column descriptions. Must be called before [`Self::rows`].
+    pub(crate) async fn header(&mut self) -> Result<ResultHeader> {
         match self.next().await? {
-            JobOutput::ResultHeader(head) => Ok(head),
+            JobOutput::ResultHeader(header) => Ok(header),
             JobOutput::End(Err(error)) => Err(error),
-            JobOutput::End(Ok(())) | JobOutput::Rows(_) => Err(failed()),
+            JobOutput::End(Ok(())) | JobOutput::Rows(_) => Err(internal_error()),
         }
     }
 
-    /// The next rows, until there are none.
+    /// Returns the next chunk of rows, or `None` at the end of the result.
     pub(crate) async fn rows(&mut self) -> Result<Option<Rows>> {
         match self.next().await? {
             JobOutput::Rows(rows) => Ok(Some(rows)),
-            JobOutput::End(ended) => ended.map(|()| None),
-            JobOutput::ResultHeader(_) => Err(failed()),
+            JobOutput::End(result) => result.map(|()| None),
+            JobOutput::ResultHeader(_) => Err(internal_error()),
         }
     }
 
     async fn next(&mut self) -> Result<JobOutput> {
-        match timeout_at(self.end, self.pieces.recv()).await {
+        match timeout_at(self.deadline, self.outputs.recv()).await {
             Ok(Some(JobOutput::End(Err(error)))) if error.fault == Fault::Late || self.cancellation.is_requested() => {
-                Err(self.late.clone())
+                Err(self.timeout_error.clone())
             }
-            Ok(Some(piece)) => Ok(piece),
-            Ok(None) if Instant::now() < self.end => Err(failed()),
-            Ok(None) | Err(_) => Err(self.late.clone()),
+            Ok(Some(output)) => Ok(output),
+            Ok(None) if Instant::now() < self.deadline => Err(internal_error()),
+            Ok(None) | Err(_) => Err(self.timeout_error.clone()),
         }
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningQuery {
     fn drop(&mut self) {
         self.cancellation.cancel();
         self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
 
-fn failed() -> Error {
+fn internal_error() -> Error {
     Fault::Internal.because("internal error in the query engine; see the broker log")
 }

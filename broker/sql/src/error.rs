@@ -1,34 +1,31 @@
-//! Why a query is not answered.
+//! Query errors and their SQLSTATE codes.
 
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use values::Type::{Int2, Int4, Int8};
 
-/// So many characters of a message are kept: the engine's may quote a whole plan.
-const LONGEST_MESSAGE: usize = 2_000;
+/// Longer messages are truncated, because DataFusion's may quote a whole plan.
+const MAX_MESSAGE_CHARS: usize = 2_000;
 
-/// What is done here, or why not.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a query is not answered.
+/// An error that is reported to the SQL client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// For programs.
     pub fault: Fault,
     /// The SQLSTATE.
     pub code: &'static str,
-    /// For people.
     pub message: String,
 }
 
 /// The kinds of errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// It is no SQL.
+    /// The statement cannot be parsed.
     Syntax,
-    /// It is SQL, and means nothing.
+    /// The statement parses but is semantically invalid.
     Invalid,
     /// There is no such topic.
     NoTopic,
@@ -36,46 +33,46 @@ pub enum Fault {
     NoColumn,
     /// There is no such prepared statement or portal.
     NoStatement,
-    /// No rule allows it.
+    /// The ACLs deny access.
     Denied,
-    /// It would write.
+    /// The statement would write, but SQL is read-only.
     ReadOnly,
-    /// PostgreSQL has it, and this has not.
+    /// A PostgreSQL feature that Weir does not support.
     Unsupported,
-    /// A value cannot be computed.
+    /// A data exception, such as an overflow or a failed cast.
     Data,
-    /// A column has another type by now.
+    /// A column's inferred type has changed.
     Changed,
-    /// The query or its answer is beyond a limit.
+    /// The query or its result exceeds a size limit.
     TooLarge,
-    /// Queries have all the memory that they may.
+    /// The query memory budget is exhausted.
     Memory,
-    /// Its time is over.
+    /// The query timed out.
     Late,
-    /// Its client has called it off.
+    /// The client canceled the query.
     Cancelled,
-    /// The rows cannot be had for now.
+    /// The data is temporarily unavailable.
     Unavailable,
-    /// The transaction has failed before.
+    /// An earlier error aborted the transaction.
     Aborted,
-    /// The client does not keep to the protocol.
+    /// The client violated the protocol.
     Protocol,
-    /// The connection is over.
+    /// The connection is closed.
     Ended,
-    /// A mistake of the engine.
+    /// A bug in the query engine.
     Internal,
 }
 
 impl Fault {
-    /// An error of this kind.
+    /// Creates an error of this kind with its default SQLSTATE.
     pub fn because(self, message: impl Into<String>) -> Error {
-        self.with_code(self.code(), message)
+        self.with_code(self.sqlstate(), message)
     }
 
-    /// The same, with a more specific SQLSTATE.
+    /// Creates an error of this kind with a specific SQLSTATE.
     pub(crate) fn with_code(self, code: &'static str, message: impl Into<String>) -> Error {
         let mut message = message.into();
-        if let Some((end, _)) = message.char_indices().nth(LONGEST_MESSAGE) {
+        if let Some((end, _)) = message.char_indices().nth(MAX_MESSAGE_CHARS) {
             message.truncate(end);
             message.push('…');
         }
@@ -86,8 +83,7 @@ impl Fault {
         }
     }
 
-    /// Its SQLSTATE.
-    fn code(self) -> &'static str {
+    fn sqlstate(self) -> &'static str {
         match self {
             Fault::Syntax => "42601",
             Fault::Invalid => "42000",
@@ -167,11 +163,11 @@ impl From<ParserError> for Error {
     fn from(error: ParserError) -> Self {
         match error {
             ParserError::RecursionLimitExceeded => Fault::TooLarge.because("the query is nested too deeply"),
-            ParserError::ParserError(said) if said.contains("found: -") => Fault::Syntax.because(format!(
-                "syntax error: {said}. Put names that contain a dash in double quotes"
+            ParserError::ParserError(message) if message.contains("found: -") => Fault::Syntax.because(format!(
+                "syntax error: {message}. Put names that contain a dash in double quotes"
             )),
-            ParserError::ParserError(said) | ParserError::TokenizerError(said) => {
-                Fault::Syntax.because(format!("syntax error: {said}"))
+            ParserError::ParserError(message) | ParserError::TokenizerError(message) => {
+                Fault::Syntax.because(format!("syntax error: {message}"))
             }
         }
     }

@@ -1,6 +1,6 @@
-//! One query, on the engine's threads.
+//! Runs one query on the engine's threads.
 //!
-//! Its first rows are held back. Until they are sent, it can restart unnoticed: with a wider column,
+//! The first rows are buffered. Until they are sent, the query can restart transparently with a wider column type,
 //! smaller batches or 64-bit literals.
 
 use std::mem;
@@ -15,36 +15,35 @@ use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use values::Type;
 
-use crate::bind::{Bound, Dialect, is_overflow};
+use crate::bind::{BoundQuery, Dialect, is_overflow};
 use crate::cancellation::Cancellation;
 use crate::encode::{Encoder, RowFormat};
-use crate::engine::Shared;
+use crate::engine::EngineState;
 use crate::execute::Runtime;
 use crate::plan::prepare;
 use crate::settings::Settings;
 use crate::statement::{Query, QueryMode};
 use crate::{Error, Fault, Result, Source};
 
-/// Bytes of the first rows, and of each further piece.
-const HELD_BYTES: usize = 4 << 20;
-const PIECE_BYTES: usize = 256 << 10;
-/// So often a query begins at most.
-const MAX_TRIES: usize = 16;
+/// The query can restart until it has produced this much output.
+const FIRST_CHUNK_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 256 << 10;
+const MAX_ATTEMPTS: usize = 16;
 
-/// A query, and all that it needs.
+/// A query and the context that it runs in.
 pub(crate) struct Job {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<EngineState>,
     pub(crate) source: Arc<dyn Source>,
     pub(crate) settings: Settings,
     pub(crate) query: Query,
-    /// Without one it is not run, and only its head is told.
-    pub(crate) form: Option<RowFormat>,
+    /// If `None`, the query is only described: the job sends just the result header.
+    pub(crate) format: Option<RowFormat>,
     pub(crate) cancellation: Cancellation,
     /// The batch size of operators that copy values. Wide rows lower it.
     pub(crate) copy_batch_rows: Arc<AtomicUsize>,
 }
 
-/// What a job sends, in this order.
+/// The messages that a job sends, in this order.
 pub(crate) enum JobOutput {
     ResultHeader(ResultHeader),
     Rows(Rows),
@@ -60,91 +59,95 @@ pub(crate) struct ResultHeader {
     pub(crate) parameters: Vec<Type>,
 }
 
-/// Rows as they are sent. They count as the engine's memory.
+/// A chunk of encoded rows, which counts against the query memory budget.
 pub(crate) struct Rows {
     pub(crate) bytes: Vec<u8>,
-    /// Where each ends.
+    /// The end offset of each row in `bytes`.
     pub(crate) ends: Vec<usize>,
     memory: MemoryReservation,
 }
 
 impl Job {
-    pub(crate) async fn run(&self, pieces: &mpsc::Sender<JobOutput>) -> Result<()> {
-        let Some(form) = &self.form else {
-            let header = ResultHeader::of(&prepare(self, Dialect::Postgres).await?.0, self.query.wants);
-            return send(pieces, JobOutput::ResultHeader(header)).await;
+    pub(crate) async fn run(&self, outputs: &mpsc::Sender<JobOutput>) -> Result<()> {
+        let Some(format) = &self.format else {
+            let header = ResultHeader::new(&prepare(self, Dialect::Postgres).await?.0, self.query.mode);
+            return send(outputs, JobOutput::ResultHeader(header)).await;
         };
-        let (mut tries, mut has_told, mut dialect) = (1, false, Dialect::Postgres);
+        let (mut attempt, mut header_sent, mut dialect) = (1, false, Dialect::Postgres);
         loop {
             let batch_rows = self.copy_batch_rows.load(Ordering::Relaxed);
-            match self.answer(form, dialect, pieces, &mut has_told).await {
-                ended if has_told || tries == MAX_TRIES => return ended,
+            match self.run_attempt(format, dialect, outputs, &mut header_sent).await {
+                result if header_sent || attempt == MAX_ATTEMPTS => return result,
                 Err(error) if error.fault == Fault::Changed => {}
                 Err(error)
                     if error.fault == Fault::Memory && self.copy_batch_rows.load(Ordering::Relaxed) < batch_rows => {}
                 Err(error) if is_overflow(&error) && dialect == Dialect::Postgres => dialect = Dialect::DataFusion,
-                ended => return ended,
+                result => return result,
             }
-            tries += 1;
+            attempt += 1;
         }
     }
 
-    async fn answer(
+    async fn run_attempt(
         &self,
-        form: &RowFormat,
+        format: &RowFormat,
         dialect: Dialect,
-        pieces: &mpsc::Sender<JobOutput>,
-        has_told: &mut bool,
+        outputs: &mpsc::Sender<JobOutput>,
+        header_sent: &mut bool,
     ) -> Result<()> {
         let (bound, runtime) = prepare(self, dialect).await?;
-        let mut head = ResultHeader::of(&bound, self.query.wants);
-        let (types, mut batches) = (head.types.clone(), self.begin(&bound, &runtime).await?);
+        let mut header = ResultHeader::new(&bound, self.query.mode);
+        let (types, mut batches) = (header.types.clone(), self.execute(&bound, &runtime).await?);
         let encoder = Encoder {
             types: &types,
-            format: form,
+            format,
             session: &runtime.session,
         };
-        let mut rows = self.no_rows();
+        let mut rows = self.new_chunk();
         while let Some(batch) = batches.try_next().await? {
             for row in 0..batch.num_rows() {
                 self.cancellation.check()?;
                 encoder.write(&batch, row, &mut rows.bytes, &rows.memory)?;
                 rows.ends.push(rows.bytes.len());
-                if rows.bytes.len() >= if *has_told { PIECE_BYTES } else { HELD_BYTES } {
-                    if !mem::replace(has_told, true) {
-                        send(pieces, JobOutput::ResultHeader(mem::take(&mut head))).await?;
+                if rows.bytes.len() >= if *header_sent { CHUNK_BYTES } else { FIRST_CHUNK_BYTES } {
+                    if !mem::replace(header_sent, true) {
+                        send(outputs, JobOutput::ResultHeader(mem::take(&mut header))).await?;
                     }
-                    send(pieces, JobOutput::Rows(mem::replace(&mut rows, self.no_rows()))).await?;
+                    send(outputs, JobOutput::Rows(mem::replace(&mut rows, self.new_chunk()))).await?;
                 }
             }
         }
-        if !mem::replace(has_told, true) {
-            send(pieces, JobOutput::ResultHeader(head)).await?;
+        if !mem::replace(header_sent, true) {
+            send(outputs, JobOutput::ResultHeader(header)).await?;
         }
-        send(pieces, JobOutput::Rows(rows)).await
+        send(outputs, JobOutput::Rows(rows)).await
     }
 
-    async fn begin(&self, bound: &Bound, runtime: &Arc<Runtime>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        let steps = runtime.plan(&bound.relation).await?;
-        let texts = match self.query.wants {
-            QueryMode::Rows => return Ok(runtime.execute(steps)?.map_err(Error::from).boxed()),
-            QueryMode::Columns => vec![
+    async fn execute(
+        &self,
+        bound: &BoundQuery,
+        runtime: &Arc<Runtime>,
+    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        let plan = runtime.plan(&bound.relation).await?;
+        let texts = match self.query.mode {
+            QueryMode::Rows => return Ok(runtime.execute(plan)?.map_err(Error::from).boxed()),
+            QueryMode::Describe => vec![
                 bound.names.clone(),
                 bound.relation.columns.iter().map(|it| it.of.to_string()).collect(),
             ],
-            QueryMode::Plan => vec![
+            QueryMode::Explain => vec![
                 [
-                    lines(&DisplayableExecutionPlan::new(&*steps)),
+                    plan_lines(&DisplayableExecutionPlan::new(&*plan)),
                     subquery_lines(bound, runtime).await?,
                 ]
                 .concat(),
             ],
-            QueryMode::Analysis => {
-                let mut batches = runtime.execute(steps.clone())?;
+            QueryMode::ExplainAnalyze => {
+                let mut batches = runtime.execute(plan.clone())?;
                 while batches.try_next().await?.is_some() {}
                 vec![
                     [
-                        lines(&DisplayableExecutionPlan::with_metrics(&*steps)),
+                        plan_lines(&DisplayableExecutionPlan::with_metrics(&*plan)),
                         subquery_lines(bound, runtime).await?,
                     ]
                     .concat(),
@@ -157,7 +160,7 @@ impl Job {
         Ok(stream::iter([Ok(RecordBatch::try_from_iter(columns)?)]).boxed())
     }
 
-    fn no_rows(&self) -> Rows {
+    fn new_chunk(&self) -> Rows {
         Rows {
             bytes: Vec::new(),
             ends: Vec::new(),
@@ -167,15 +170,15 @@ impl Job {
 }
 
 impl ResultHeader {
-    fn of(bound: &Bound, wants: QueryMode) -> Self {
+    fn new(bound: &BoundQuery, mode: QueryMode) -> Self {
         let texts = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), Type::Text)).unzip();
-        let (names, types) = match wants {
+        let (names, types) = match mode {
             QueryMode::Rows => (
                 bound.names.clone(),
                 bound.relation.columns.iter().map(|column| column.of).collect(),
             ),
-            QueryMode::Columns => texts(&["name", "type"]),
-            QueryMode::Plan | QueryMode::Analysis => texts(&["QUERY PLAN"]),
+            QueryMode::Describe => texts(&["name", "type"]),
+            QueryMode::Explain | QueryMode::ExplainAnalyze => texts(&["QUERY PLAN"]),
         };
         ResultHeader {
             names,
@@ -185,12 +188,12 @@ impl ResultHeader {
     }
 }
 
-fn lines(steps: &DisplayableExecutionPlan<'_>) -> Vec<String> {
-    steps.indent(true).to_string().lines().map(str::to_owned).collect()
+fn plan_lines(plan: &DisplayableExecutionPlan<'_>) -> Vec<String> {
+    plan.indent(true).to_string().lines().map(str::to_owned).collect()
 }
 
 /// Describes the subqueries that did not become joins.
-async fn subquery_lines(bound: &Bound, runtime: &Arc<Runtime>) -> Result<Vec<String>> {
+async fn subquery_lines(bound: &BoundQuery, runtime: &Arc<Runtime>) -> Result<Vec<String>> {
     let (mut pending, mut all) = (bound.relation.subqueries(), Vec::new());
     while let Some(subquery) = pending.pop() {
         let (title, relations) = match (&subquery.keyed, &subquery.inline) {
@@ -202,9 +205,9 @@ async fn subquery_lines(bound: &Bound, runtime: &Arc<Runtime>) -> Result<Vec<Str
         all.push(format!("Subquery, {title}"));
         pending.extend(subquery.relation.subqueries());
         for relation in relations {
-            let steps = runtime.plan(relation).await?;
+            let plan = runtime.plan(relation).await?;
             all.extend(
-                lines(&DisplayableExecutionPlan::new(&*steps))
+                plan_lines(&DisplayableExecutionPlan::new(&*plan))
                     .iter()
                     .map(|line| format!("  {line}")),
             );
@@ -213,7 +216,7 @@ async fn subquery_lines(bound: &Bound, runtime: &Arc<Runtime>) -> Result<Vec<Str
     Ok(all)
 }
 
-async fn send(pieces: &mpsc::Sender<JobOutput>, piece: JobOutput) -> Result<()> {
-    let sent = pieces.send(piece).await;
+async fn send(outputs: &mpsc::Sender<JobOutput>, output: JobOutput) -> Result<()> {
+    let sent = outputs.send(output).await;
     sent.map_err(|_| Fault::Cancelled.because("the query was canceled"))
 }

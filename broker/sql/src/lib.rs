@@ -1,7 +1,7 @@
-//! Questions in SQL, over tables and topics.
+//! SQL queries over tables and topics.
 //!
-//! Invariant: nothing but a query is ever parsed, and it reaches nothing but its [`Source`]. A value that does not fit its column is
-//! never left out or rounded: the column becomes wider, and the query begins anew.
+//! Invariant: only queries are parsed, and a query can access only its [`Source`]. A value that does not fit its
+//! column's type is never dropped or rounded: the type is widened and the query restarts.
 //!
 //! `statement` splits text into statements on the connection's thread. All else runs on the [`Engine`]'s threads: `parse` reads a query,
 //! `plan` opens its topics (`read`) and the `catalog`, `bind` gives it PostgreSQL's meaning as a `tree`, `execute` runs that with

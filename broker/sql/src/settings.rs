@@ -1,7 +1,7 @@
-//! What a session can SET and SHOW.
+//! Session settings (`SET` and `SHOW`).
 //!
-//! Invariant: a value that would change an answer in PostgreSQL changes it here too, or that answer is refused. The exception
-//! is `search_path`, which always includes `public`. No setting lifts a limit.
+//! Invariant: a setting that would change a result in PostgreSQL either changes it here too or causes an error. The
+//! exception is `search_path`, which always includes `public`. No setting can raise a limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use values::Zone;
 
 use crate::{Error, Fault, Result};
 
-/// The release of PostgreSQL whose catalogs and protocol clients may count on.
+/// The PostgreSQL version whose catalogs and protocol Weir emulates.
 pub(crate) const VERSION: &str = "15.0";
 const MAX_VALUE_BYTES: usize = 256;
-/// Settings with a dot in their name, which applications define.
+/// The maximum number of application-defined settings, which have a dot in their name.
 const MAX_CUSTOM: usize = 32;
 
-/// What a setting can be set to.
+/// The values that a setting accepts.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// Its default.
+    /// Only the default value.
     Fixed,
     Any,
     Bool,
@@ -42,9 +42,9 @@ const ISOLATION: Rule = Rule::OneOf(&["read committed", "read uncommitted"]);
 #[rustfmt::skip]
 const MESSAGE_LEVELS: Rule = Rule::OneOf(&["debug5", "debug4", "debug3", "debug2", "debug1", "debug", "log", "info", "notice", "warning", "error"]);
 
-/// Name, default and rule. The first [`REPORTED`] are sent to clients whenever they change.
+/// Each setting's name, default and accepted values. Changes to the first [`REPORTED_COUNT`] are sent to the client.
 #[rustfmt::skip]
-const KNOWN: &[(&str, &str, Rule)] = &[
+const DEFINITIONS: &[(&str, &str, Rule)] = &[
     ("application_name", "", Rule::Any),
     ("client_encoding", "UTF8", Rule::Encoding),
     ("DateStyle", "ISO, MDY", Rule::DateStyle),
@@ -78,7 +78,7 @@ const KNOWN: &[(&str, &str, Rule)] = &[
     ("statement_timeout", "0", Rule::Duration),
     ("transaction_isolation", "read committed", ISOLATION),
     ("transaction_read_only", "on", Rule::ReadOnly),
-    // These concern plans, locks and writes, and cannot change an answer.
+    // These affect only plans, locks and writes, so they cannot change a result.
     ("enable_seqscan", "on", Rule::Bool),
     ("geqo", "on", Rule::Bool),
     ("jit", "off", Rule::Bool),
@@ -89,8 +89,8 @@ const KNOWN: &[(&str, &str, Rule)] = &[
     ("synchronous_commit", "on", Rule::OneOf(&["on", "off", "local", "remote_write", "remote_apply"])),
     ("work_mem", "4MB", Rule::Any),
 ];
-const REPORTED: usize = 11;
-/// In milliseconds, largest first.
+const REPORTED_COUNT: usize = 11;
+/// Each unit and its length in milliseconds, largest first.
 const TIME_UNITS: [(&str, u64); 5] = [
     ("d", 86_400_000),
     ("h", 3_600_000),
@@ -99,30 +99,30 @@ const TIME_UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
-/// The settings of a session, and what else a query must know of it.
+/// A session's settings, and the other session state that queries need.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
     zone: Zone,
     values: BTreeMap<&'static str, String>,
     custom: BTreeMap<String, String>,
-    /// What the client has called the database. There is one.
+    /// The database name that the client requested. All names refer to the same database.
     pub(crate) database: Option<String>,
     pub(crate) user: String,
-    /// The session's number.
-    pub(crate) session: i32,
+    /// The session id, as `pg_backend_pid` returns it.
+    pub(crate) backend_pid: i32,
     /// When the transaction began, as a `timestamptz`.
     pub(crate) transaction_start: Option<i64>,
     /// The calls of `set_config` in one query. The session applies them when that query ends.
-    pub(crate) requested: Arc<Mutex<Vec<Change>>>,
+    pub(crate) deferred: Arc<Mutex<Vec<Change>>>,
 }
 
-/// A `SET`.
+/// A change to one setting.
 #[derive(Debug, Clone)]
 pub(crate) struct Change {
     pub(crate) name: String,
-    /// Without one, the setting returns to its value at the session's start.
+    /// `None` resets the setting to its value at the start of the session.
     pub(crate) value: Option<String>,
-    /// It ends with the transaction.
+    /// `SET LOCAL`: the change lasts until the transaction ends.
     pub(crate) is_local: bool,
 }
 
@@ -137,9 +137,9 @@ pub(crate) struct Description {
 
 impl Settings {
     pub(crate) fn get(&self, name: &str) -> Result<&str> {
-        let Some((name, default, _)) = known(name) else {
+        let Some((name, default, _)) = definition(name) else {
             let custom = self.custom.get(&name.to_ascii_lowercase());
-            return custom.map(String::as_str).ok_or_else(|| unknown(name));
+            return custom.map(String::as_str).ok_or_else(|| unknown_setting(name));
         };
         match (self.values.get(name), name) {
             (Some(value), _) => Ok(value),
@@ -153,12 +153,12 @@ impl Settings {
         if name.len().max(value.len()) > MAX_VALUE_BYTES {
             return Err(Fault::TooLarge.because(format!("a setting's name or value exceeds {MAX_VALUE_BYTES} bytes")));
         }
-        match known(name) {
+        match definition(name) {
             Some((name, default, rule)) => {
-                let value = self.check(name, default, rule, value)?;
+                let value = self.validate(name, default, rule, value)?;
                 self.values.insert(name, value);
             }
-            None if !is_custom(name) => return Err(unknown(name)),
+            None if !is_custom(name) => return Err(unknown_setting(name)),
             None if self.custom.len() >= MAX_CUSTOM && self.get(name).is_err() => {
                 return Err(Fault::TooLarge.because(format!("a session can have {MAX_CUSTOM} custom settings")));
             }
@@ -176,20 +176,20 @@ impl Settings {
         )
     }
 
-    /// Checks a change and notes it for the session. Returns the value that `SHOW` will return.
-    pub(crate) fn request(&self, change: Change) -> Result<String> {
+    /// Validates a change and defers it until the query ends. Returns the value that `SHOW` will return.
+    pub(crate) fn defer(&self, change: Change) -> Result<String> {
         let mut changed = self.clone();
         changed.apply(&change, self)?;
         let shown = changed.get(&change.name)?.to_owned();
-        self.requested.lock().push(change);
+        self.deferred.lock().push(change);
         Ok(shown)
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = Description> {
-        let listed = KNOWN.iter().filter(|(.., rule)| !matches!(rule, Rule::User));
+        let listed = DEFINITIONS.iter().filter(|(.., rule)| !matches!(rule, Rule::User));
         listed.map(|&(name, default, rule)| {
             let value = self.get(name).unwrap_or_default();
-            let milliseconds = milliseconds(value).filter(|_| matches!(rule, Rule::Duration));
+            let milliseconds = parse_millis(value).filter(|_| matches!(rule, Rule::Duration));
             Description {
                 name,
                 value: milliseconds.map_or_else(|| value.to_owned(), |it| it.to_string()),
@@ -205,9 +205,9 @@ impl Settings {
         })
     }
 
-    /// Those that clients are sent whenever they change.
+    /// The settings that are reported to the client in `ParameterStatus` messages.
     pub(crate) fn reported(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        (KNOWN[..REPORTED].iter()).map(|(name, ..)| (*name, self.get(name).unwrap_or_default()))
+        (DEFINITIONS[..REPORTED_COUNT].iter()).map(|(name, ..)| (*name, self.get(name).unwrap_or_default()))
     }
 
     pub(crate) fn database(&self) -> &str {
@@ -233,22 +233,21 @@ impl Settings {
         }
     }
 
-    /// The time that the client gives a query, if it has set any.
-    pub(crate) fn timeout(&self) -> Option<Duration> {
+    pub(crate) fn statement_timeout(&self) -> Option<Duration> {
         self.duration("statement_timeout")
     }
 
     /// The value of a timeout, unless it is disabled.
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
-        let milliseconds = milliseconds(self.get(name).ok()?);
+        let milliseconds = parse_millis(self.get(name).ok()?);
         milliseconds.filter(|it| *it > 0).map(Duration::from_millis)
     }
 
-    /// The value as `SHOW` returns it.
-    fn check(&mut self, name: &str, default: &str, rule: Rule, value: &str) -> Result<String> {
+    /// Validates a value and returns its canonical form, as `SHOW` prints it.
+    fn validate(&mut self, name: &str, default: &str, rule: Rule, value: &str) -> Result<String> {
         let lower = value.trim().to_ascii_lowercase();
         let invalid = || Fault::Data.with_code("22023", format!("invalid value for parameter \"{name}\": \"{value}\""));
-        let refuse =
+        let reject =
             |reason: &str| Err(Fault::Unsupported.because(format!("cannot set {name} to '{value}': {reason}")));
         let truth = || match lower.as_str() {
             "on" | "true" | "t" | "yes" | "y" | "1" => Ok(true),
@@ -269,27 +268,27 @@ impl Settings {
                         "mdy" | "us" | "noneuro" | "noneuropean" | "default" => default,
                         "dmy" | "euro" | "european" => "ISO, DMY",
                         "ymd" => "ISO, YMD",
-                        _ => return refuse("the output format is always ISO"),
+                        _ => return reject("the output format is always ISO"),
                     };
                 }
                 Ok(style.to_owned())
             }
-            Rule::On | Rule::Fixed => refuse(&format!("it is always '{default}'")),
+            Rule::On | Rule::Fixed => reject(&format!("it is always '{default}'")),
             Rule::OneOf(choices) if choices.contains(&lower.as_str()) => Ok(lower.clone()),
-            Rule::OneOf(choices) => refuse(&format!("the supported values are {}", choices.join(", "))),
-            Rule::Range(least, most) => match lower.parse::<i64>().map_err(|_| invalid())? {
-                number if (least..=most).contains(&number) => Ok(number.to_string()),
-                _ => refuse(&format!("the supported values are {least} to {most}")),
+            Rule::OneOf(choices) => reject(&format!("the supported values are {}", choices.join(", "))),
+            Rule::Range(min, max) => match lower.parse::<i64>().map_err(|_| invalid())? {
+                number if (min..=max).contains(&number) => Ok(number.to_string()),
+                _ => reject(&format!("the supported values are {min} to {max}")),
             },
-            Rule::Duration => milliseconds(value).map(show_duration).ok_or_else(invalid),
+            Rule::Duration => parse_millis(value).map(format_duration).ok_or_else(invalid),
             // PostgreSQL converts nothing for SQL_ASCII either.
             Rule::Encoding => match lower.replace(|it: char| !it.is_ascii_alphanumeric(), "").as_str() {
                 "utf8" | "unicode" => Ok(default.to_owned()),
                 "sqlascii" => Ok("SQL_ASCII".to_owned()),
-                _ => refuse("only UTF8 is supported"),
+                _ => reject("only UTF8 is supported"),
             },
             Rule::User if value == self.user || (name == "role" && value == default) => Ok(value.to_owned()),
-            Rule::User => refuse("a session cannot change its user"),
+            Rule::User => reject("a session cannot change its user"),
             Rule::Zone => {
                 self.zone = Zone::parse(value)?;
                 Ok(self.zone.name().to_owned())
@@ -300,10 +299,10 @@ impl Settings {
 
 /// A setting's name as `SHOW` labels it.
 pub(crate) fn label(name: &str) -> &str {
-    known(name).map_or(name, |(name, ..)| name)
+    definition(name).map_or(name, |(name, ..)| name)
 }
 
-/// Splits a list of names, each in lower case unless it is quoted. Returns nothing if it is empty or malformed.
+/// Splits a list of identifiers, folding unquoted ones to lower case. Returns `None` if the list is empty or malformed.
 pub(crate) fn split_names(mut text: &str, separator: char) -> Option<Vec<String>> {
     let mut names = Vec::new();
     loop {
@@ -330,8 +329,8 @@ pub(crate) fn split_names(mut text: &str, separator: char) -> Option<Vec<String>
     }
 }
 
-fn known(name: &str) -> Option<(&'static str, &'static str, Rule)> {
-    KNOWN
+fn definition(name: &str) -> Option<(&'static str, &'static str, Rule)> {
+    DEFINITIONS
         .iter()
         .find(|(known, ..)| known.eq_ignore_ascii_case(name))
         .copied()
@@ -342,12 +341,12 @@ fn is_custom(name: &str) -> bool {
     name.contains('.') && name.split('.').all(is_word)
 }
 
-fn unknown(name: &str) -> Error {
+fn unknown_setting(name: &str) -> Error {
     let message = format!("unrecognized or unsupported configuration parameter \"{name}\"; see SHOW ALL");
     Fault::Invalid.with_code("42704", message)
 }
 
-fn milliseconds(text: &str) -> Option<u64> {
+fn parse_millis(text: &str) -> Option<u64> {
     let (count, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
     let factor = match unit.trim() {
         "" => 1,
@@ -357,7 +356,7 @@ fn milliseconds(text: &str) -> Option<u64> {
     (total >= 0.0).then_some(total.min(i32::MAX.into()) as u64)
 }
 
-fn show_duration(milliseconds: u64) -> String {
+fn format_duration(milliseconds: u64) -> String {
     let unit = (TIME_UNITS.iter()).find(|(_, factor)| milliseconds > 0 && milliseconds.is_multiple_of(*factor));
     unit.map_or_else(
         || "0".to_owned(),

@@ -1,4 +1,4 @@
-//! Where rows come from: the topics, as one user may see them.
+//! The interface through which queries read topics.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use model::{Find, Index};
 
 use crate::Result;
 
-/// The topics, as one user may see them.
+/// Access to topics with one user's permissions.
 #[async_trait]
 pub trait Source: Send + Sync + 'static {
     /// The user's name.
@@ -18,39 +18,39 @@ pub trait Source: Send + Sync + 'static {
     /// Waits until the user's next query may begin.
     async fn admit(&self) -> Result<()>;
 
-    /// The topics that the user may know of.
+    /// Lists the topics that the user may describe.
     fn topics(&self) -> Vec<Topic>;
 
-    /// One of them. An error if it cannot be told whether it exists.
+    /// Looks up a topic that the user may describe. Fails if its existence cannot be determined.
     async fn topic(&self, name: &str) -> Result<Option<Topic>>;
 
-    /// Whether the user may read a topic, be there one or not; `audits`: a refusal is noted.
+    /// Checks that the user may read a topic, whether or not it exists. If `audits` is set, a denial is audited.
     fn may_read(&self, name: &str, audits: bool) -> Result<()>;
 
-    /// An offset for each partition, as a reader of committed records sees them.
+    /// Returns one offset per partition, with `read_committed` isolation.
     async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>>;
 
-    /// Reads. It ends when the answer is dropped.
+    /// Starts a read. Dropping the returned stream cancels it.
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks>;
 }
 
-/// Records, some megabytes at a time at most.
+/// A stream of records, in chunks of at most a few megabytes.
 pub type Chunks = BoxStream<'static, Result<Records>>;
 
-/// One chunk.
+/// One chunk of records.
 pub enum Records {
-    /// Each with its own key and value.
+    /// Records that own their keys and values.
     Owned(Vec<Record>),
-    /// Rows of a table that are not copied out of the buffers that they were read into.
+    /// Table rows that still point into their read buffers, to avoid a copy.
     Shared(Box<dyn SharedRows>),
 }
 
 /// Rows that share their buffers.
 pub trait SharedRows: Send {
-    /// Their keys and values.
+    /// Returns the key and value of each row.
     fn rows(&self) -> Vec<(&[u8], &[u8])>;
 
-    /// The approximate memory that they hold.
+    /// The approximate memory usage in bytes.
     fn size(&self) -> usize;
 }
 
@@ -77,57 +77,51 @@ impl FromIterator<Record> for Records {
     }
 }
 
-/// What is known of a topic without reading it.
+/// A topic's metadata.
 #[derive(Debug, Clone)]
 pub struct Topic {
-    /// Its name.
     pub name: String,
-    /// Another topic of the same name has another one.
+    /// The topic id, which changes if the topic is recreated.
     pub id: u128,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: i32,
-    /// Whether it is a table.
     pub is_table: bool,
-    /// Whether it is a table that accepts only JSON objects as rows.
+    /// Whether the topic is a table that accepts only JSON objects as rows.
     pub has_json_rows: bool,
-    /// Those of a table.
+    /// The secondary indexes, if the topic is a table.
     pub indexes: Vec<Index>,
 }
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum At {
-    /// Its first record.
+    /// The first record.
     Beginning,
-    /// Behind its last one.
+    /// The offset after the last record.
     End,
-    /// The first record that is not older than this, in milliseconds since 1970; `i64::MAX` if there is none.
+    /// The first record at or after this Unix time in milliseconds. The offset is `i64::MAX` if there is none.
     Time(i64),
 }
 
-/// What is to be read.
+/// A read request.
 #[derive(Debug, Clone)]
 pub enum Wanted {
-    /// Rows of a table: that of a key; the first ones of an order; or all that meet a condition, as they come.
+    /// Table rows: a key lookup, the first rows in a sort order, or an unordered scan with a condition.
     Rows(Box<Find>),
     /// The committed records at these offsets of these partitions.
     Records(Vec<(i32, Range<i64>)>),
 }
 
-/// A record. Of a table's row only key and value count.
+/// A Kafka record, or a table row, for which only `key` and `value` are set.
 #[derive(Debug, Clone, Default)]
 pub struct Record {
-    /// Its partition.
     pub partition: i32,
-    /// Its offset.
     pub offset: i64,
-    /// In milliseconds since 1970; negative if it has none.
+    /// Unix time in milliseconds; negative if the record has no timestamp.
     pub timestamp: i64,
-    /// Its key.
     pub key: Option<Bytes>,
-    /// Its value.
     pub value: Option<Bytes>,
-    /// Its headers, by their names.
+    /// The name and value of each header.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
@@ -141,14 +135,14 @@ impl Record {
         }
     }
 
-    /// The bytes that it takes, about.
+    /// The approximate memory usage in bytes.
     pub fn size(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().map(|(name, value)| name.len() + length(value));
         size_of::<Self>() + length(&self.key) + length(&self.value) + headers.sum::<usize>()
     }
 
-    /// The text that its fields are looked for in.
+    /// The value as text to parse as JSON, or `None` if it is null or not UTF-8.
     pub(crate) fn json(&self) -> Option<&str> {
         str::from_utf8(self.value.as_deref()?).ok()
     }

@@ -1,7 +1,7 @@
-//! Cuts a text into statements, and knows them by their first words.
+//! Splits SQL text into statements, and classifies them by their leading keywords.
 //!
-//! Invariant: nothing here recurses, and a query stays a flat list of tokens. So it can be kept and dropped on any thread, and how deep its
-//! tree can be is known before it is parsed.
+//! Invariant: nothing here recurses, and a query stays a flat list of tokens. It can therefore be stored and dropped on
+//! any thread, and the depth of its syntax tree is bounded before parsing.
 
 use std::sync::Arc;
 
@@ -12,35 +12,34 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use values::Type;
 
-use crate::command::{Command, only_name};
+use crate::command::{Command, bare_setting_name};
 use crate::settings::label;
 use crate::{Fault, Result};
 
-/// Bytes of a text with queries.
+/// The maximum size of a query string, which may contain several statements.
 pub const MAX_QUERY_BYTES: usize = 256 << 10;
-/// Tokens of a query, and of these the keywords and operators, each of which can make its tree deeper.
+/// Per-query limits. Keywords and operators have a lower one, because each can deepen the syntax tree.
 const MAX_TOKENS: usize = 50_000;
 const MAX_OPERATORS: usize = 2_500;
-/// Bytes of the parameters.
-const MAX_BOUND_BYTES: usize = 4 << 20;
+/// The maximum total size of a query's parameter values.
+const MAX_PARAMETER_BYTES: usize = 4 << 20;
 
-/// First words of statements that would change something.
-const WRITING: &str = "alter analyze call cluster comment copy create delete do drop grant import insert load lock merge notify \
+/// The leading keywords of statements that write.
+const WRITE_KEYWORDS: &str = "alter analyze call cluster comment copy create delete do drop grant import insert load lock merge notify \
                        refresh reindex revoke truncate update vacuum";
 
-/// What a client asks.
 #[derive(Debug, Clone)]
 pub(crate) enum Statement {
     Query(Query),
     Command(Command),
 }
 
-/// A question.
+/// A tokenized statement that returns rows.
 #[derive(Debug, Clone)]
 pub(crate) struct Query {
     pub(crate) tokens: Arc<[TokenWithSpan]>,
-    pub(crate) wants: QueryMode,
-    /// Its command tag, unless that is `SELECT` with a count.
+    pub(crate) mode: QueryMode,
+    /// The command tag, or `None` for `SELECT` with a row count.
     pub(crate) tag: Option<&'static str>,
     pub(crate) parameters: Arc<[Parameter]>,
 }
@@ -48,46 +47,47 @@ pub(crate) struct Query {
 /// A parameter as the client sent it. The binder decodes it.
 #[derive(Debug, Clone)]
 pub(crate) struct Parameter {
-    /// `Unknown` if its use decides.
+    /// `Unknown` if the type is to be inferred from the parameter's use.
     pub(crate) of: Type,
     pub(crate) bytes: Option<Bytes>,
     pub(crate) is_binary: bool,
-    /// Its statement is only described, so it has no value yet.
+    /// The statement is only being described, so the parameter has no value yet.
     pub(crate) is_unbound: bool,
 }
 
-/// What a statement returns for its query.
+/// Whether to run, describe or explain a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueryMode {
     Rows,
-    Columns,
-    Plan,
-    /// With what each step has done.
-    Analysis,
+    Describe,
+    Explain,
+    ExplainAnalyze,
 }
 
 impl Statement {
-    /// All that stand in a text.
-    pub(crate) fn read(text: &str) -> Result<Vec<Self>> {
+    /// Splits `text` into statements.
+    pub(crate) fn split(text: &str) -> Result<Vec<Self>> {
         if text.len() > MAX_QUERY_BYTES {
             return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_QUERY_BYTES} bytes")));
         }
         let tokens = tokens(text)?;
         let each = tokens.split(|it| it.token == Token::SemiColon);
-        each.filter(|tokens| !tokens.is_empty()).map(Statement::of).collect()
+        each.filter(|tokens| !tokens.is_empty())
+            .map(Statement::classify)
+            .collect()
     }
 
-    fn of(tokens: &[TokenWithSpan]) -> Result<Self> {
+    fn classify(tokens: &[TokenWithSpan]) -> Result<Self> {
         let words: Vec<_> = tokens.iter().take(16).map(|it| word(&it.token)).collect();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
-        let query = |tokens: &[TokenWithSpan], wants, tag| Query::new(tokens, wants, tag).map(Statement::Query);
+        let query = |tokens: &[TokenWithSpan], mode, tag| Query::new(tokens, mode, tag).map(Statement::Query);
         let show = |text: &str| query(&self::tokens(text)?, QueryMode::Rows, Some("SHOW"));
         Ok(match words[..] {
             ["select" | "with" | "values" | "(", ..] => query(tokens, QueryMode::Rows, None)?,
-            ["table", ..] => query(&all_of(&tokens[1..])?, QueryMode::Rows, None)?,
-            ["describe", ..] => query(&all_of(&tokens[1..])?, QueryMode::Columns, None)?,
-            ["explain", "analyze", ..] => query(&tokens[2..], QueryMode::Analysis, Some("EXPLAIN"))?,
-            ["explain", ..] => query(&tokens[1..], QueryMode::Plan, Some("EXPLAIN"))?,
+            ["table", ..] => query(&select_all_from(&tokens[1..])?, QueryMode::Rows, None)?,
+            ["describe", ..] => query(&select_all_from(&tokens[1..])?, QueryMode::Describe, None)?,
+            ["explain", "analyze", ..] => query(&tokens[2..], QueryMode::ExplainAnalyze, Some("EXPLAIN"))?,
+            ["explain", ..] => query(&tokens[1..], QueryMode::Explain, Some("EXPLAIN"))?,
             ["show", "tables"] => {
                 show("select tablename::text as name from pg_tables where schemaname = 'public' order by 1")?
             }
@@ -95,17 +95,18 @@ impl Statement {
                 "select name, current_setting(name) as setting, short_desc as description from pg_settings order by lower(name)",
             )?,
             ["show", ..] => {
-                let name = only_name(&tokens[1..].iter().map(|it| &it.token).collect::<Vec<_>>())?;
+                let name = bare_setting_name(&tokens[1..].iter().map(|it| &it.token).collect::<Vec<_>>())?;
                 let (text, label) = (name.replace('\'', "''"), label(&name).replace('"', "\"\""));
                 show(&format!("select current_setting('{text}') as \"{label}\""))?
             }
-            _ if WRITING.split(' ').any(|it| it == words[0]) => {
-                let said = words[0].to_uppercase();
-                return Err(Fault::ReadOnly.because(format!("cannot execute {said}: SQL is read-only")));
+            _ if WRITE_KEYWORDS.split(' ').any(|it| it == words[0]) => {
+                let keyword = words[0].to_uppercase();
+                return Err(Fault::ReadOnly.because(format!("cannot execute {keyword}: SQL is read-only")));
             }
             _ => {
-                let (first, known) = (&tokens[0].token, "SELECT, WITH, VALUES, EXPLAIN, DESCRIBE, SHOW or SET");
-                let unknown = || Fault::Syntax.because(format!("syntax error at or after '{first}': expected {known}"));
+                let (first, expected) = (&tokens[0].token, "SELECT, WITH, VALUES, EXPLAIN, DESCRIBE, SHOW or SET");
+                let unknown =
+                    || Fault::Syntax.because(format!("syntax error at or after '{first}': expected {expected}"));
                 Statement::Command(Command::parse(tokens)?.ok_or_else(unknown)?)
             }
         })
@@ -113,7 +114,7 @@ impl Statement {
 }
 
 impl Query {
-    fn new(tokens: &[TokenWithSpan], wants: QueryMode, tag: Option<&'static str>) -> Result<Self> {
+    fn new(tokens: &[TokenWithSpan], mode: QueryMode, tag: Option<&'static str>) -> Result<Self> {
         let is_operator = |it: &&TokenWithSpan| match &it.token {
             Token::Word(word) => word.keyword != Keyword::NoKeyword,
             Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => false,
@@ -125,30 +126,29 @@ impl Query {
                 "the query exceeds {MAX_TOKENS} tokens or {MAX_OPERATORS} keywords and operators; replace many ORs with IN (…)"
             )));
         }
-        let tokens: Arc<[_]> = plain(tokens).into();
+        let tokens: Arc<[_]> = simplify_tokens(tokens).into();
         check_set_config(&tokens)?;
         Ok(Query {
             tokens,
-            wants,
+            mode,
             tag,
             parameters: Arc::default(),
         })
     }
 
     pub(crate) fn has_word(&self, wanted: &str) -> bool {
-        self.tokens.iter().any(|it| is(&it.token, wanted))
+        self.tokens.iter().any(|it| is_name(&it.token, wanted))
     }
 
-    /// How many parameters it has.
-    pub(crate) fn parameters(&self) -> usize {
-        let places = self.tokens.iter().filter_map(|it| parameter(&it.token));
-        places.max().map_or(0, |last| last + 1)
+    pub(crate) fn parameter_count(&self) -> usize {
+        let indexes = self.tokens.iter().filter_map(|it| parameter_index(&it.token));
+        indexes.max().map_or(0, |last| last + 1)
     }
 
-    /// The same with these parameters.
-    pub(crate) fn bound(&self, parameters: Vec<Parameter>) -> Result<Self> {
-        if parameter_bytes(&parameters) > MAX_BOUND_BYTES {
-            return Err(Fault::TooLarge.because(format!("the query's parameters exceed {MAX_BOUND_BYTES} bytes")));
+    /// Returns a copy of the query with these parameter values.
+    pub(crate) fn with_parameters(&self, parameters: Vec<Parameter>) -> Result<Self> {
+        if parameter_bytes(&parameters) > MAX_PARAMETER_BYTES {
+            return Err(Fault::TooLarge.because(format!("the query's parameters exceed {MAX_PARAMETER_BYTES} bytes")));
         }
         Ok(Query {
             parameters: parameters.into(),
@@ -156,9 +156,9 @@ impl Query {
         })
     }
 
-    /// The bytes that it takes, about.
+    /// The approximate memory usage in bytes.
     pub(crate) fn size(&self) -> usize {
-        self.tokens.iter().map(|it| weight(&it.token)).sum::<usize>() + parameter_bytes(&self.parameters)
+        self.tokens.iter().map(|it| token_size(&it.token)).sum::<usize>() + parameter_bytes(&self.parameters)
     }
 }
 
@@ -169,11 +169,11 @@ fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     Ok(tokens)
 }
 
-fn all_of(relation: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
+fn select_all_from(relation: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
     Ok([&tokens("select * from")?, relation].concat())
 }
 
-/// A token as SQL means it: a word in lower case unless it is quoted, a string without its quotes.
+/// Returns a token's text without quotes. Unquoted words are folded to lower case.
 pub(crate) fn word(token: &Token) -> String {
     match token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
@@ -183,18 +183,19 @@ pub(crate) fn word(token: &Token) -> String {
     }
 }
 
-fn is(token: &Token, wanted: &str) -> bool {
+fn is_name(token: &Token, wanted: &str) -> bool {
     matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted))
 }
 
 pub(crate) fn is_keyword(token: &Token, wanted: &str) -> bool {
-    matches!(token, Token::Word(word) if word.quote_style.is_none()) && is(token, wanted)
+    matches!(token, Token::Word(word) if word.quote_style.is_none()) && is_name(token, wanted)
 }
 
-/// `set_config` takes effect when its query ends, so the query must have nothing that would see the change earlier.
+/// `set_config` takes effect only when its query ends, so this rejects queries that could observe the change earlier.
 fn check_set_config(tokens: &[TokenWithSpan]) -> Result<()> {
-    let is_call =
-        |at: usize, name| is(&tokens[at].token, name) && tokens.get(at + 1).is_some_and(|it| it.token == Token::LParen);
+    let is_call = |at: usize, name| {
+        is_name(&tokens[at].token, name) && tokens.get(at + 1).is_some_and(|it| it.token == Token::LParen)
+    };
     let Some(first) = (0..tokens.len()).find(|at| is_call(*at, "set_config")) else {
         return Ok(());
     };
@@ -204,7 +205,7 @@ fn check_set_config(tokens: &[TokenWithSpan]) -> Result<()> {
         let is_allowed = match it.token {
             _ if is_call(at, "set_config") => depth == 0,
             _ if is_call(at, "current_setting") => at < first,
-            Token::Word(_) if depth == 0 => is(&it.token, "as") || is(&tokens[at - 1].token, "as"),
+            Token::Word(_) if depth == 0 => is_name(&it.token, "as") || is_name(&tokens[at - 1].token, "as"),
             _ => true,
         };
         if !is_allowed {
@@ -214,44 +215,46 @@ fn check_set_config(tokens: &[TokenWithSpan]) -> Result<()> {
     Ok(())
 }
 
-/// Without what changes nothing here: `pg_catalog.` before a name, `OPERATOR(…)` around an operator, the usual collations.
-fn plain(all: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
-    let is_catalog =
-        |at: usize| is(&all[at].token, "pg_catalog") && all.get(at + 1).is_some_and(|it| it.token == Token::Period);
+/// Removes no-op syntax: `pg_catalog.` prefixes, `OPERATOR(…)` wrappers, and the default, C and POSIX collations.
+fn simplify_tokens(all: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+    let is_catalog = |at: usize| {
+        is_name(&all[at].token, "pg_catalog") && all.get(at + 1).is_some_and(|it| it.token == Token::Period)
+    };
     let kept = (0..all.len()).filter(|at| !(is_catalog(*at) || (*at > 0 && is_catalog(at - 1))));
     let kept: Vec<_> = kept.map(|at| &all[at]).collect();
     let (mut rest, mut plain) = (&kept[..], Vec::with_capacity(kept.len()));
-    while let [first, behind @ ..] = rest {
-        rest = match behind {
-            [open, operator, close, behind @ ..]
-                if is(&first.token, "operator")
+    while let [first, after @ ..] = rest {
+        rest = match after {
+            [open, operator, close, after @ ..]
+                if is_name(&first.token, "operator")
                     && open.token == Token::LParen
                     && close.token == Token::RParen
                     && !is_arithmetic(&operator.token) =>
             {
                 plain.push((*operator).clone());
-                behind
+                after
             }
-            [name, behind @ ..]
-                if is(&first.token, "collate") && ["default", "c", "posix"].iter().any(|it| is(&name.token, it)) =>
+            [name, after @ ..]
+                if is_name(&first.token, "collate")
+                    && ["default", "c", "posix"].iter().any(|it| is_name(&name.token, it)) =>
             {
-                behind
+                after
             }
-            // As a keyword it is a function, which has no fields.
-            [period, ..] if is(&first.token, "user") && period.token == Token::Period => {
+            // Quote `user` in `user.x`, which would otherwise parse as the `user` function.
+            [period, ..] if is_name(&first.token, "user") && period.token == Token::Period => {
                 plain.push(TokenWithSpan::new(Token::make_word("user", Some('"')), first.span));
-                behind
+                after
             }
             _ => {
                 plain.push((*first).clone());
-                behind
+                after
             }
         };
     }
     plain
 }
 
-/// These bind more tightly without `OPERATOR(…)`, so that it cannot be removed.
+/// `OPERATOR(…)` must stay around arithmetic operators, because removing it would raise their precedence.
 fn is_arithmetic(operator: &Token) -> bool {
     matches!(
         operator,
@@ -259,8 +262,8 @@ fn is_arithmetic(operator: &Token) -> bool {
     )
 }
 
-/// Which parameter a token is, from 0 on.
-fn parameter(token: &Token) -> Option<usize> {
+/// Returns the zero-based index of a `$n` placeholder.
+fn parameter_index(token: &Token) -> Option<usize> {
     let Token::Placeholder(name) = token else { return None };
     usize::from(name.strip_prefix('$')?.parse::<u16>().ok()?).checked_sub(1)
 }
@@ -273,7 +276,7 @@ fn parameter_bytes(parameters: &[Parameter]) -> usize {
         .sum()
 }
 
-fn weight(token: &Token) -> usize {
+fn token_size(token: &Token) -> usize {
     let text = match token {
         Token::Word(word) => word.value.len(),
         Token::SingleQuotedString(text) | Token::HexStringLiteral(text) => text.len(),

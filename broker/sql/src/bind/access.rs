@@ -10,7 +10,7 @@ use crate::{Fault, Result};
 
 impl Binder<'_> {
     /// Subscripts and fields, as in `t.tags[1]` or `(row).name`.
-    pub(super) fn access(&mut self, root: &Expr, mut chain: &[AccessExpr]) -> Result<Scalar> {
+    pub(super) fn access_chain(&mut self, root: &Expr, mut chain: &[AccessExpr]) -> Result<Scalar> {
         let mut value = match root {
             Expr::Identifier(first) => {
                 let mut path = vec![first.clone()];
@@ -18,7 +18,7 @@ impl Binder<'_> {
                     path.push(name.clone());
                     chain = rest;
                 }
-                self.reference(&path)?
+                self.resolve_name(&path)?
             }
             _ => self.expression(root)?,
         };

@@ -14,10 +14,10 @@ use crate::Result;
 use crate::execute::{FIRST, LAST, MAX, MIN};
 use crate::tree::{AggregateCall, Direction, Kind, Reducer, Scalar, is_native};
 
-const BUILT_IN: &str = "count min max first_value last_value any_value median approx_median approx_distinct";
+const BUILTIN_AGGREGATES: &str = "count min max first_value last_value any_value median approx_median approx_distinct";
 
 pub(super) fn is_aggregate(name: &str) -> bool {
-    BUILT_IN.split(' ').any(|it| it == name)
+    BUILTIN_AGGREGATES.split(' ').any(|it| it == name)
         || PERCENTILES.contains(&name)
         || values::aggregates().any(|aggregate| aggregate.name == name)
 }
@@ -43,7 +43,7 @@ impl Binder<'_> {
         Ok(Scalar::new(of, Kind::Aggregate(call), operands))
     }
 
-    /// The result type, the call, and its operands.
+    /// Binds an aggregate call and returns its result type, the call and its operands.
     pub(super) fn aggregate_parts(
         &mut self,
         name: &str,
@@ -62,14 +62,14 @@ impl Binder<'_> {
         let mut arguments = Vec::new();
         for argument in &list.args {
             arguments.push(match argument {
-                FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if name == "count" => Scalar::truth(true),
+                FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if name == "count" => Scalar::boolean(true),
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
                     self.whole_row(&names::parts(table))?
                 }
                 _ => self.expression(positional(argument)?)?,
             });
         }
-        arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::truth(true)));
+        arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::boolean(true)));
         let is_ordered_set = !function.within_group.is_empty();
         let is_library = PERCENTILES.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
         if is_ordered_set && !is_library {
@@ -84,7 +84,7 @@ impl Binder<'_> {
         if is_distinct {
             arguments
                 .iter()
-                .try_for_each(|argument| self.require_order(argument.of))?;
+                .try_for_each(|argument| self.require_sortable(argument.of))?;
             if !keys.iter().all(|key| arguments.contains(key)) {
                 return Err(invalid(
                     "42P10",
@@ -95,8 +95,8 @@ impl Binder<'_> {
         let mut filter = match &function.filter {
             Some(filter) => self
                 .expression(filter)
-                .and_then(|filter| self.boolean(filter, "FILTER"))?,
-            None => Scalar::truth(true),
+                .and_then(|filter| self.require_boolean(filter, "FILTER"))?,
+            None => Scalar::boolean(true),
         };
         if let (true, [value]) = (
             name == "any_value" || function.null_treatment == Some(ast::NullTreatment::IgnoreNulls),
@@ -104,23 +104,23 @@ impl Binder<'_> {
         ) {
             filter = Scalar::all([
                 filter,
-                Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
+                Scalar::predicate(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
             ]);
         }
         if name == "count" && !is_distinct && !is_ordered_set {
             let others = arguments
                 .split_off(1)
                 .into_iter()
-                .map(|it| Ok(Scalar::test(Kind::IsNull { negated: true }, [self.typed(it)?])));
+                .map(|it| Ok(Scalar::predicate(Kind::IsNull { negated: true }, [self.typed(it)?])));
             filter = Scalar::all([Ok(filter)].into_iter().chain(others).collect::<Result<Vec<_>>>()?);
         }
-        // As in `percentile_cont(x, 0.5 ORDER BY x)`.
+        // Drop an argument that repeats the sort key, as in `percentile_cont(x, 0.5 ORDER BY x)`.
         if is_library && !is_ordered_set && !keys.is_empty() && arguments.first() == keys.first() {
             arguments.remove(0);
         }
         let (of, reducer, mut operands) = match is_library {
             true => self.percentile(name, arguments, &keys, &directions)?,
-            false => self.reducer(name, arguments, is_ordered_set, is_distinct)?,
+            false => self.resolve_aggregate(name, arguments, is_ordered_set, is_distinct)?,
         };
         if let Reducer::Native(function) = &reducer {
             is_distinct &= !matches!(function.name(), "min" | "max");
@@ -138,7 +138,7 @@ impl Binder<'_> {
         ))
     }
 
-    fn reducer(
+    fn resolve_aggregate(
         &mut self,
         name: &str,
         arguments: Vec<Scalar>,
@@ -150,7 +150,9 @@ impl Binder<'_> {
             .collect();
         let value = match (name, &arguments[..]) {
             ("median" | "approx_median", [value]) if !is_ordered_set => value.clone(),
-            (_, [value]) if !is_ordered_set && BUILT_IN.split(' ').any(|it| it == name) => self.typed(value.clone())?,
+            (_, [value]) if !is_ordered_set && BUILTIN_AGGREGATES.split(' ').any(|it| it == name) => {
+                self.typed(value.clone())?
+            }
             _ => {
                 let signatures: Vec<_> = overloads.iter().map(|aggregate| aggregate.signature).collect();
                 let (resolved, operands) = self.resolve(name, &signatures, arguments)?;
@@ -171,12 +173,12 @@ impl Binder<'_> {
             "median" => (
                 Type::Float8,
                 Reducer::Native(median::median_udaf()),
-                self.number(name, value)?,
+                self.float_argument(name, value)?,
             ),
             "approx_median" => (
                 Type::Float8,
                 Reducer::Native(approx_median::approx_median_udaf()),
-                self.number(name, value)?,
+                self.float_argument(name, value)?,
             ),
             "first_value" | "any_value" => (value.of, Reducer::Rowwise(&FIRST), value),
             "last_value" => (value.of, Reducer::Rowwise(&LAST), value),
@@ -189,7 +191,7 @@ impl Binder<'_> {
                 } else {
                     value.of
                 };
-                // DataFusion starts from the largest finite float.
+                // DataFusion's `min` and `max` start from the extreme finite float, so they mishandle infinities.
                 let reducer = match (name, is_native(of) && !matches!(of, Type::Float4 | Type::Float8)) {
                     ("min", true) => Reducer::Native(min_max::min_udaf()),
                     ("min", false) => Reducer::Rowwise(&MIN),
@@ -208,7 +210,7 @@ impl Binder<'_> {
         Ok((of, reducer, vec![value]))
     }
 
-    pub(super) fn number(&mut self, function: &str, value: Scalar) -> Result<Scalar> {
+    pub(super) fn float_argument(&mut self, function: &str, value: Scalar) -> Result<Scalar> {
         match value.of.category() {
             'N' | 'X' => self.convert(value, Type::Float8),
             _ => Err(invalid(
@@ -222,7 +224,7 @@ impl Binder<'_> {
         keys.iter()
             .map(|key| {
                 Ok((
-                    self.expression(&key.expr).and_then(|key| self.key(key))?,
+                    self.expression(&key.expr).and_then(|key| self.sortable_key(key))?,
                     direction(key)?,
                 ))
             })
@@ -230,8 +232,8 @@ impl Binder<'_> {
     }
 
     /// Prepares an expression for sorting or grouping.
-    pub(super) fn key(&mut self, scalar: Scalar) -> Result<Scalar> {
-        self.require_order(scalar.of)?;
+    pub(super) fn sortable_key(&mut self, scalar: Scalar) -> Result<Scalar> {
+        self.require_sortable(scalar.of)?;
         self.typed(scalar)
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn positional(argument: &FunctionArg) -> Result<&Expr> {
 
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Scalar> {
-        let written = names::last(&function.name);
+        let written = names::unqualified(&function.name);
         let name = extensions::function_alias(&written);
         if self.is_datafusion()
             && let Some(function) = dialect::with_positional_arguments(name, function)
@@ -58,11 +58,11 @@ impl Binder<'_> {
         }
         match &function.args {
             _ if function.over.is_some() => return self.window_call(name, function),
-            _ if name == "nth_value" && self.is_datafusion() => return self.nth_of_group(function),
+            _ if name == "nth_value" && self.is_datafusion() => return self.nth_value_aggregate(function),
             _ if super::aggregate::is_aggregate(name) => return self.aggregate_call(name, function),
             FunctionArguments::Subquery(query) if name == "array" => return self.subquery_value(query, Mode::Array),
             FunctionArguments::List(list) if name == "make_interval" => return self.make_interval(&list.args),
-            // A field of this name takes precedence.
+            // A column named `user` takes precedence over the function.
             FunctionArguments::None if name == "user" => {
                 if let Some(column) = self.find_column(&[Ident::new(name)])? {
                     return Ok(column.value);
@@ -89,7 +89,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Also handles the constructs that only look like functions.
+    /// Binds a call by name, including constructs such as `COALESCE` that only look like functions.
     pub(super) fn named_call(&mut self, name: &str, operands: Vec<Scalar>) -> Result<Scalar> {
         match (name, &operands[..]) {
             ("coalesce" | "greatest" | "least", [_, ..]) => {
@@ -99,7 +99,7 @@ impl Binder<'_> {
                         return Err(unsupported("a set-returning function in COALESCE"));
                     }
                     "coalesce" => Kind::Coalesce,
-                    _ => self.require_order(of).map(|()| {
+                    _ => self.require_sortable(of).map(|()| {
                         Kind::Extreme(if name == "least" {
                             Ordering::Less
                         } else {
@@ -107,16 +107,18 @@ impl Binder<'_> {
                         })
                     })?,
                 };
-                Ok(self.make(of, kind, operands))
+                Ok(self.fold(of, kind, operands))
             }
-            ("nullif", [value, other]) => self.once(value.clone(), |this, value| this.null_if(value, other.clone())),
+            ("nullif", [value, other]) => {
+                self.eval_once(value.clone(), |this, value| this.null_if(value, other.clone()))
+            }
             ("row", _) => self.record(operands),
             ("grouping", [_, ..]) if operands.len() < 32 => Ok(Scalar::new(Type::Int4, Kind::Grouping, operands)),
             ("pg_typeof", [value]) => {
-                // The argument stays, because it can be an aggregate.
+                // Keep the argument in the tree, because it may be an aggregate.
                 let of = Scalar::constant(Type::RegType, value.of.oid());
                 let value = self.typed(value.clone())?;
-                Ok(self.make(Type::RegType, Kind::Let, [value, of]))
+                Ok(self.fold(Type::RegType, Kind::Let, [value, of]))
             }
             ("current_timestamp" | "localtimestamp" | "localtime" | "current_date", [] | [_]) => {
                 let precision = operands
@@ -159,17 +161,17 @@ impl Binder<'_> {
             self.copy(&value)?,
             keeps_type(value.of, other.of) || value.kind == Kind::JsonText,
         );
-        let pair = self.comparable("=", copy, other)?;
+        let pair = self.coerce_pair("=", copy, other)?;
         let result = if is_kept {
             value
         } else {
             self.convert(value, pair[0].of)?
         };
-        let is_equal = self.make(Type::Bool, Kind::Compare(crate::tree::Comparison::Equal), pair);
-        Ok(self.make(result.of, Kind::Case, [is_equal, Scalar::null(result.of), result]))
+        let is_equal = self.fold(Type::Bool, Kind::Compare(crate::tree::Comparison::Equal), pair);
+        Ok(self.fold(result.of, Kind::Case, [is_equal, Scalar::null(result.of), result]))
     }
 
-    /// The functions without parentheses that the parser takes for columns.
+    /// Binds the functions without parentheses that the parser treats as column names.
     pub(super) fn keyword_function(&mut self, name: &Ident) -> Result<Option<Scalar>> {
         match &*normalized(name) {
             name_ @ ("current_schema" | "current_role") if name.quote_style.is_none() => {
@@ -218,9 +220,9 @@ impl Binder<'_> {
             types: resolved.arguments,
         };
         let element = overload.types.first().and_then(|of| of.element());
-        let call = self.make(resolved.returns, Kind::Function(overload), operands);
+        let call = self.fold(resolved.returns, Kind::Function(overload), operands);
         if matches!(name, "extract" | "date_part")
-            && let Some(call) = self.other_date_part(&call)
+            && let Some(call) = self.fallback_date_part(&call)
         {
             return Ok(call);
         }
@@ -268,7 +270,7 @@ impl Binder<'_> {
             return Ok((resolved, operands));
         }
         let found = found.or_else(|left| {
-            let mut relaxed = self.inferred_types(name, &operands).into_iter().filter(|_| left == 0);
+            let mut relaxed = self.fallback_types(name, &operands).into_iter().filter(|_| left == 0);
             relaxed
                 .find_map(|types| values::resolve(signatures, &types, is_operator).ok())
                 .ok_or(left)
@@ -289,7 +291,7 @@ impl Binder<'_> {
         let operands = operands
             .into_iter()
             .zip(&resolved.arguments)
-            .map(|(operand, to)| self.argument(operand, *to));
+            .map(|(operand, to)| self.coerce_argument(operand, *to));
         let operands = operands.collect::<Result<_>>()?;
         Ok((resolved, operands))
     }

@@ -6,7 +6,7 @@ use super::{Binder, invalid};
 use crate::tree::{Kind, Scalar};
 use crate::{Fault, Result};
 
-/// The type of an unknown literal that no context decides.
+/// Maps `unknown` to `text`, the default type of an untyped literal.
 pub(super) fn or_text(of: Type) -> Type {
     if of == Type::Unknown { Type::Text } else { of }
 }
@@ -37,7 +37,7 @@ impl Binder<'_> {
             _ if values::coercion(scalar.of, to).is_none() => {
                 Err(invalid("42846", format!("cannot cast type {} to {to}", scalar.of)))
             }
-            _ => Ok(self.make(to, Kind::Cast(Vec::new()), [scalar])),
+            _ => Ok(self.fold(to, Kind::Cast(Vec::new()), [scalar])),
         }
     }
 
@@ -54,11 +54,11 @@ impl Binder<'_> {
         Ok(if modifiers.is_empty() {
             converted
         } else {
-            self.make(to, Kind::Cast(modifiers), [converted])
+            self.fold(to, Kind::Cast(modifiers), [converted])
         })
     }
 
-    pub(super) fn boolean(&mut self, scalar: Scalar, context: &str) -> Result<Scalar> {
+    pub(super) fn require_boolean(&mut self, scalar: Scalar, context: &str) -> Result<Scalar> {
         match scalar.of {
             Type::Bool | Type::Unknown => self.convert(scalar, Type::Bool),
             other => Err(invalid(
@@ -76,7 +76,7 @@ impl Binder<'_> {
     }
 
     /// Fails for a type that cannot be sorted or grouped. DataFusion compares `json` as text.
-    pub(super) fn require_order(&self, of: Type) -> Result<()> {
+    pub(super) fn require_sortable(&self, of: Type) -> Result<()> {
         match values::is_ordered(of) || (of == Type::Json && self.is_datafusion()) {
             true => Ok(()),
             false => Err(invalid(
@@ -86,7 +86,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A parameter's value, once the client or an earlier use has decided its type. It is never read as SQL.
+    /// Decodes a parameter if the client or an earlier use has set its type. The value is never parsed as SQL.
     pub(super) fn parameter(&mut self, number: usize) -> Result<Scalar> {
         let missing = || invalid("42P02", format!("there is no parameter ${}", number + 1));
         let (parameter, session) = (self.parameters.get(number).ok_or_else(missing)?, &self.runtime.session);

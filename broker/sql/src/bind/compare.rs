@@ -34,12 +34,12 @@ fn comparison_type(left: Type, right: Type) -> Option<Type> {
 }
 
 impl Binder<'_> {
-    /// The fields of a row constructor, or else the one value.
+    /// Binds a row constructor to its fields, and any other expression to a single value.
     pub(super) fn row(&mut self, expression: &Expr) -> Result<Vec<Scalar>> {
         match expression {
             Expr::Nested(inner) => self.row(inner),
             Expr::Tuple(fields) => self.expressions(fields),
-            Expr::Function(function) if names::last(&function.name) == "row" => {
+            Expr::Function(function) if names::unqualified(&function.name) == "row" => {
                 let fields = self.expressions(plain_arguments(function)?)?;
                 if fields.len() > 1 {
                     Ok(fields)
@@ -51,7 +51,7 @@ impl Binder<'_> {
         }
     }
 
-    fn single(&mut self, mut row: Vec<Scalar>) -> Result<Scalar> {
+    fn row_to_scalar(&mut self, mut row: Vec<Scalar>) -> Result<Scalar> {
         if row.len() == 1 {
             Ok(row.remove(0))
         } else {
@@ -60,16 +60,16 @@ impl Binder<'_> {
     }
 
     pub(super) fn operator(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<Scalar> {
-        match Comparison::of(symbol) {
+        match Comparison::from_symbol(symbol) {
             Some(comparison) => self
-                .comparable(symbol, left, right)
-                .map(|pair| self.make(Type::Bool, Kind::Compare(comparison), pair)),
+                .coerce_pair(symbol, left, right)
+                .map(|pair| self.fold(Type::Bool, Kind::Compare(comparison), pair)),
             None => self.call(symbol, vec![left, right]),
         }
     }
 
     /// Converts both sides of a comparison to one type.
-    pub(super) fn comparable(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<[Scalar; 2]> {
+    pub(super) fn coerce_pair(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<[Scalar; 2]> {
         let of = self.comparison_type(symbol, &left, &right)?;
         Ok([self.convert(left, of)?, self.convert(right, of)?])
     }
@@ -95,19 +95,19 @@ impl Binder<'_> {
         {
             return self.operator(symbol, left.operands[0].clone(), right.operands[0].clone());
         }
-        let comparison = Comparison::of(symbol).filter(|_| left.len() > 1 && right.len() > 1);
+        let comparison = Comparison::from_symbol(symbol).filter(|_| left.len() > 1 && right.len() > 1);
         let Some(comparison) = comparison else {
             if symbol == "OVERLAPS" {
                 return self.call("overlaps", [left, right].concat());
             }
-            let (left, right) = (self.single(left)?, self.single(right)?);
+            let (left, right) = (self.row_to_scalar(left)?, self.row_to_scalar(right)?);
             return self.operator(symbol, left, right);
         };
-        let mut pairs = self.pairs(symbol, left, right)?;
-        let compare = |comparison, pair: [Scalar; 2]| Scalar::test(Kind::Compare(comparison), pair);
+        let mut pairs = self.coerce_pairs(symbol, left, right)?;
+        let compare = |comparison, pair: [Scalar; 2]| Scalar::predicate(Kind::Compare(comparison), pair);
         if let Comparison::Equal | Comparison::NotEqual = comparison {
             let tests: Vec<_> = pairs.into_iter().map(|pair| compare(comparison, pair)).collect();
-            return Ok(Scalar::test(
+            return Ok(Scalar::predicate(
                 if comparison == Comparison::Equal {
                     Kind::And
                 } else {
@@ -116,45 +116,45 @@ impl Binder<'_> {
                 tests,
             ));
         }
-        // The first pair that is unequal or has a NULL decides.
+        // The first pair that is unequal or contains a NULL determines the result.
         let (last, mut operands) = (pairs.pop().expect("a row has fields"), Vec::new());
         for [left, right] in pairs {
             let is_equal = compare(Comparison::Equal, [self.copy(&left)?, self.copy(&right)?]);
-            operands.push(Scalar::test(
+            operands.push(Scalar::predicate(
                 Kind::Not,
-                [Scalar::test(Kind::NotDistinct, [is_equal, Scalar::truth(true)])],
+                [Scalar::predicate(Kind::NotDistinct, [is_equal, Scalar::boolean(true)])],
             ));
             operands.push(compare(comparison, [left, right]));
         }
         operands.push(compare(comparison, last));
-        Ok(Scalar::test(Kind::Case, operands))
+        Ok(Scalar::predicate(Kind::Case, operands))
     }
 
-    fn pairs(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Vec<[Scalar; 2]>> {
+    fn coerce_pairs(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Vec<[Scalar; 2]>> {
         if left.len() != right.len() {
             return Err(Fault::Syntax.because("unequal number of entries in row expressions"));
         }
         left.into_iter()
             .zip(right)
-            .map(|(left, right)| self.comparable(symbol, left, right))
+            .map(|(left, right)| self.coerce_pair(symbol, left, right))
             .collect()
     }
 
     pub(super) fn not_distinct(&mut self, left: &Expr, right: &Expr) -> Result<Scalar> {
         let (mut left, mut right) = (self.row(left)?, self.row(right)?);
         if left.len() == 1 || right.len() == 1 {
-            (left, right) = (vec![self.single(left)?], vec![self.single(right)?]);
+            (left, right) = (vec![self.row_to_scalar(left)?], vec![self.row_to_scalar(right)?]);
         }
-        let pairs = self.pairs("=", left, right)?.into_iter();
+        let pairs = self.coerce_pairs("=", left, right)?.into_iter();
         Ok(Scalar::all(
-            pairs.map(|pair| self.make(Type::Bool, Kind::NotDistinct, pair)),
+            pairs.map(|pair| self.fold(Type::Bool, Kind::NotDistinct, pair)),
         ))
     }
 
-    /// Uses a value or a row several times.
+    /// Binds a value or row that `build` may use several times.
     fn with_row(&mut self, value: &Expr, build: impl FnOnce(&mut Self, &[Scalar]) -> Result<Scalar>) -> Result<Scalar> {
         match <[_; 1]>::try_from(self.row(value)?) {
-            Ok([value]) => self.once(value, |this, value| build(this, &[value])),
+            Ok([value]) => self.eval_once(value, |this, value| build(this, &[value])),
             Err(row) => build(self, &row),
         }
     }
@@ -171,7 +171,7 @@ impl Binder<'_> {
                 this.compare_copy(">=", value, low)?,
                 this.compare_copy("<=", value, high)?,
             ];
-            Ok(this.make(Type::Bool, Kind::And, tests))
+            Ok(this.fold(Type::Bool, Kind::And, tests))
         })
     }
 
@@ -192,7 +192,7 @@ impl Binder<'_> {
                 Some((element, array)) => {
                     let elements = fixed.into_iter().flatten().map(|item| this.convert(item, element));
                     let elements = elements.collect::<Result<Vec<_>>>()?;
-                    let (value, array) = (this.copy(&value[0])?, this.make(array, Kind::Array, elements));
+                    let (value, array) = (this.copy(&value[0])?, this.fold(array, Kind::Array, elements));
                     tests.push(this.quantified_array(value, "=", false, array)?);
                 }
                 None => others.extend(fixed),
@@ -203,20 +203,20 @@ impl Binder<'_> {
             Ok(if tests.len() == 1 {
                 tests.remove(0)
             } else {
-                this.make(Type::Bool, Kind::Or, tests)
+                this.fold(Type::Bool, Kind::Or, tests)
             })
         })
     }
 
-    /// `ANY` and `ALL`.
-    pub(super) fn quantified(&mut self, value: &Expr, symbol: &str, is_all: bool, among: &Expr) -> Result<Scalar> {
-        if let Expr::Subquery(query) = among {
+    /// Binds `op ANY (...)` and `op ALL (...)`.
+    pub(super) fn quantified(&mut self, value: &Expr, symbol: &str, is_all: bool, right: &Expr) -> Result<Scalar> {
+        if let Expr::Subquery(query) = right {
             return self.quantified_subquery(value, symbol, is_all, query);
         }
-        if self.is_datafusion() && matches!(among, Expr::Array(array) if array.elem.is_empty()) {
-            return self.expression(value).map(|_| Scalar::truth(is_all));
+        if self.is_datafusion() && matches!(right, Expr::Array(array) if array.elem.is_empty()) {
+            return self.expression(value).map(|_| Scalar::boolean(is_all));
         }
-        let (value, array) = (self.expression(value)?, self.expression(among)?);
+        let (value, array) = (self.expression(value)?, self.expression(right)?);
         self.quantified_array(value, symbol, is_all, array)
     }
 
@@ -238,20 +238,21 @@ impl Binder<'_> {
             .element()
             .ok_or_else(|| invalid("42809", "op ANY/ALL (array) requires array on right side"))?;
         let element = Scalar::new(element, Kind::Local(0), []);
-        let is_comparison = Comparison::of(symbol).is_some();
+        let is_comparison = Comparison::from_symbol(symbol).is_some();
         let of = if is_comparison {
             self.comparison_type(symbol, &value, &element)?
         } else {
             or_text(value.of)
         };
         let value = self.convert(value, of)?;
-        if let (Some(Comparison::Equal), false) | (Some(Comparison::NotEqual), true) = (Comparison::of(symbol), is_all)
+        if let (Some(Comparison::Equal), false) | (Some(Comparison::NotEqual), true) =
+            (Comparison::from_symbol(symbol), is_all)
         {
             let array = self.convert(array, array_of(of)?)?;
             let varies = array.has_columns()
                 || array.is_volatile()
                 || array.contains(|it| it.is_aggregate() || it.is_window() || it.returns_set());
-            let test = self.make(Type::Bool, Kind::In((!varies).then(Cache::default)), [value, array]);
+            let test = self.fold(Type::Bool, Kind::In((!varies).then(Cache::default)), [value, array]);
             return Ok(self.negate_if(is_all, test));
         }
         let element = if is_comparison {
@@ -260,8 +261,8 @@ impl Binder<'_> {
             element
         };
         let test = self.operator(symbol, Scalar::new(of, Kind::Local(1), []), element)?;
-        let test = self.boolean(test, "ANY or ALL")?;
-        Ok(self.make(Type::Bool, Kind::Quantified { is_all }, [value, array, test]))
+        let test = self.require_boolean(test, "ANY or ALL")?;
+        Ok(self.fold(Type::Bool, Kind::Quantified { is_all }, [value, array, test]))
     }
 
     pub(super) fn quantified_subquery(
@@ -278,11 +279,11 @@ impl Binder<'_> {
         if let ([value], [column]) = (&row[..], &relation.columns[..])
             && let Some(of) = column.of.array()
         {
-            // Converting in the subquery does it once.
+            // Cast inside the subquery, so that each value is cast only once.
             let to = self
                 .comparison_type(symbol, value, &column.read())
                 .ok()
-                .filter(|_| Comparison::of(symbol).is_some());
+                .filter(|_| Comparison::from_symbol(symbol).is_some());
             let converted = self.convert(column.read(), to.unwrap_or(column.of))?;
             let (of, relation) = (
                 converted.of.array().unwrap_or(of),
@@ -292,7 +293,7 @@ impl Binder<'_> {
             return self.quantified_array(value.clone(), symbol, is_all, array);
         }
         if symbol == "=" && !is_all && relation.outer_columns().is_empty() {
-            let pairs = self.pairs(
+            let pairs = self.coerce_pairs(
                 symbol,
                 row,
                 relation.columns.iter().map(|column| column.read()).collect(),
@@ -301,13 +302,13 @@ impl Binder<'_> {
             let relation = self.project(relation, columns);
             let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
             values.push(rows);
-            return Ok(Scalar::test(Kind::InRows(Cache::default()), values));
+            return Ok(Scalar::predicate(Kind::InRows(Cache::default()), values));
         }
         let field =
             |local, at, of| Scalar::new(of, Kind::Field(at), [Scalar::new(Type::Record, Kind::Local(local), [])]);
         let (mut values, mut left, mut right) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (value, column)) in row.into_iter().zip(&relation.columns).enumerate() {
-            self.require_order(column.of)?;
+            self.require_sortable(column.of)?;
             let of = self.comparison_type(symbol, &value, &column.read())?;
             values.push(self.convert(value, of)?);
             left.push(field(1, at, of));
@@ -315,9 +316,9 @@ impl Binder<'_> {
         }
         let (values, test) = (self.record(values)?, self.row_operator(symbol, left, right)?);
         let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
-        Ok(Scalar::test(
+        Ok(Scalar::predicate(
             Kind::Quantified { is_all },
-            [values, rows, self.boolean(test, "ANY or ALL")?],
+            [values, rows, self.require_boolean(test, "ANY or ALL")?],
         ))
     }
 }

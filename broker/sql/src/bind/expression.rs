@@ -16,18 +16,19 @@ use crate::{Fault, Result};
 impl Binder<'_> {
     pub(super) fn expression(&mut self, expression: &Expr) -> Result<Scalar> {
         self.runtime.cancellation.check()?;
-        self.any_expression(expression).inspect(|_| self.bound_expressions += 1)
+        self.expression_inner(expression)
+            .inspect(|_| self.bound_expressions += 1)
     }
 
-    fn any_expression(&mut self, expression: &Expr) -> Result<Scalar> {
+    fn expression_inner(&mut self, expression: &Expr) -> Result<Scalar> {
         match expression {
             Expr::Identifier(name) => match self.keyword_function(name)? {
                 Some(value) => Ok(value),
-                None => self.reference(std::slice::from_ref(name)),
+                None => self.resolve_name(std::slice::from_ref(name)),
             },
-            Expr::CompoundIdentifier(path) => self.reference(path),
+            Expr::CompoundIdentifier(path) => self.resolve_name(path),
             Expr::QualifiedWildcard(table, _) => self.whole_row(&names::parts(table)),
-            Expr::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
+            Expr::CompoundFieldAccess { root, access_chain } => self.access_chain(root, access_chain),
             Expr::Nested(inner) => self.expression(inner),
             Expr::Value(literal) => self.literal(&literal.value),
             Expr::TypedString(literal) => {
@@ -63,7 +64,7 @@ impl Binder<'_> {
                                 .and_then(|it| self.cast(it, element, modifiers.clone()))
                         });
                         let elements = elements.collect::<Result<Vec<_>>>()?;
-                        Ok(self.make(to, Kind::Array, elements))
+                        Ok(self.fold(to, Kind::Array, elements))
                     }
                     _ => self.expression(expr).and_then(|value| cast(self, value, to, modifiers)),
                 }
@@ -95,12 +96,12 @@ impl Binder<'_> {
             },
             Expr::IsNull(value) => self.is_null(value, false),
             Expr::IsNotNull(value) => self.is_null(value, true),
-            Expr::IsTrue(value) => self.is(value, true.into(), false),
-            Expr::IsNotTrue(value) => self.is(value, true.into(), true),
-            Expr::IsFalse(value) => self.is(value, false.into(), false),
-            Expr::IsNotFalse(value) => self.is(value, false.into(), true),
-            Expr::IsUnknown(value) => self.is(value, Value::Null, false),
-            Expr::IsNotUnknown(value) => self.is(value, Value::Null, true),
+            Expr::IsTrue(value) => self.boolean_test(value, true.into(), false),
+            Expr::IsNotTrue(value) => self.boolean_test(value, true.into(), true),
+            Expr::IsFalse(value) => self.boolean_test(value, false.into(), false),
+            Expr::IsNotFalse(value) => self.boolean_test(value, false.into(), true),
+            Expr::IsUnknown(value) => self.boolean_test(value, Value::Null, false),
+            Expr::IsNotUnknown(value) => self.boolean_test(value, Value::Null, true),
             Expr::IsDistinctFrom(left, right) => self.not_distinct(left, right).map(|test| self.negate_if(true, test)),
             Expr::IsNotDistinctFrom(left, right) => self.not_distinct(left, right),
             Expr::Between {
@@ -182,7 +183,7 @@ impl Binder<'_> {
                         "cannot determine type of empty array; cast it, as in ARRAY[]::integer[]",
                     ));
                 }
-                Ok(self.make(array_of(element)?, Kind::Array, elements))
+                Ok(self.fold(array_of(element)?, Kind::Array, elements))
             }
             Expr::Tuple(fields) => self.expressions(fields).and_then(|fields| self.record(fields)),
             Expr::Exists { subquery, negated } => self
@@ -201,14 +202,14 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// An expression in a clause that sees single rows.
+    /// Binds an expression in a clause that forbids aggregate, window and set-returning functions.
     pub(super) fn row_expression(&mut self, expression: &Expr, clause: &str) -> Result<Scalar> {
         let scalar = self.expression(expression)?;
         require_single_row(&scalar, clause)?;
         Ok(scalar)
     }
 
-    /// The calls that SQL writes with keywords.
+    /// Binds calls with keyword syntax, such as `EXTRACT(year FROM x)`.
     fn special_call(&mut self, expression: &Expr) -> Result<Scalar> {
         const PLAIN: CeilFloorKind = CeilFloorKind::DateTimeField(DateTimeField::NoDateTime);
         match expression {
@@ -270,14 +271,14 @@ impl Binder<'_> {
     fn logical(&mut self, kind: Kind, name: &str, arguments: &[&Expr]) -> Result<Scalar> {
         let operands = arguments
             .iter()
-            .map(|it| self.expression(it).and_then(|it| self.boolean(it, name)));
+            .map(|it| self.expression(it).and_then(|it| self.require_boolean(it, name)));
         let operands = operands.collect::<Result<Vec<_>>>()?;
-        Ok(self.make(Type::Bool, kind, operands))
+        Ok(self.fold(Type::Bool, kind, operands))
     }
 
     pub(super) fn negate_if(&mut self, negated: bool, test: Scalar) -> Scalar {
         if negated {
-            self.make(Type::Bool, Kind::Not, [test])
+            self.fold(Type::Bool, Kind::Not, [test])
         } else {
             test
         }
@@ -286,20 +287,22 @@ impl Binder<'_> {
     fn is_null(&mut self, value: &Expr, negated: bool) -> Result<Scalar> {
         let value = self.expression(value)?;
         Ok(match value.kind {
-            // A later use may decide its type.
-            Kind::Parameter(number) => Scalar::truth(self.parameters[number].bytes.is_none() != negated),
+            // Leave the parameter untyped, because a later use may determine its type.
+            Kind::Parameter(number) => Scalar::boolean(self.parameters[number].bytes.is_none() != negated),
             // Unlike a row, a struct of NULLs is not NULL.
             _ if self.is_struct(value.of) => self.negate_if(
                 negated,
-                Scalar::test(Kind::NotDistinct, [Scalar::null(value.of), value]),
+                Scalar::predicate(Kind::NotDistinct, [Scalar::null(value.of), value]),
             ),
-            _ => self.make(Type::Bool, Kind::IsNull { negated }, [value]),
+            _ => self.fold(Type::Bool, Kind::IsNull { negated }, [value]),
         })
     }
 
-    fn is(&mut self, value: &Expr, expected: Value, negated: bool) -> Result<Scalar> {
-        let value = self.expression(value).and_then(|value| self.boolean(value, "IS"))?;
-        let test = self.make(
+    fn boolean_test(&mut self, value: &Expr, expected: Value, negated: bool) -> Result<Scalar> {
+        let value = self
+            .expression(value)
+            .and_then(|value| self.require_boolean(value, "IS"))?;
+        let test = self.fold(
             Type::Bool,
             Kind::NotDistinct,
             [value, Scalar::constant(Type::Bool, expected)],
@@ -316,11 +319,11 @@ impl Binder<'_> {
         escape: Option<&Expr>,
     ) -> Result<Scalar> {
         let pattern = match (is_any, pattern, escape) {
-            (false, Expr::Function(list), None) if matches!(&*names::last(&list.name), "all" | "some") => {
+            (false, Expr::Function(list), None) if matches!(&*names::unqualified(&list.name), "all" | "some") => {
                 let [patterns] = plain_arguments(list)?[..] else {
                     return Err(unsupported(list));
                 };
-                return self.quantified(value, operator, names::last(&list.name) == "all", patterns);
+                return self.quantified(value, operator, names::unqualified(&list.name) == "all", patterns);
             }
             (true, _, None) => return self.quantified(value, operator, false, pattern),
             (true, ..) => return Err(unsupported("LIKE ANY with ESCAPE")),
@@ -343,7 +346,7 @@ impl Binder<'_> {
                     None if this.is_datafusion() && condition.of.category() == 'N' => {
                         this.convert(condition, Type::Bool)?
                     }
-                    None => this.boolean(condition, "CASE/WHEN")?,
+                    None => this.require_boolean(condition, "CASE/WHEN")?,
                 });
                 results.push(this.expression(&branch.result)?);
             }
@@ -363,30 +366,30 @@ impl Binder<'_> {
             if operands.iter().any(|operand| operand.contains(Kind::returns_set)) {
                 return Err(unsupported("a set-returning function in CASE"));
             }
-            Ok(this.make(of, Kind::Case, operands))
+            Ok(this.fold(of, Kind::Case, operands))
         };
         match operand {
             Some(operand) => {
                 let operand = self.expression(operand).and_then(|operand| self.typed(operand))?;
-                self.once(operand, |this, operand| build(this, Some(operand)))
+                self.eval_once(operand, |this, operand| build(this, Some(operand)))
             }
             None => build(self, None),
         }
     }
 
     /// Builds an expression that uses a value several times, and evaluates that value once.
-    pub(super) fn once(
+    pub(super) fn eval_once(
         &mut self,
         value: Scalar,
         build: impl FnOnce(&mut Self, Scalar) -> Result<Scalar>,
     ) -> Result<Scalar> {
-        // A copy keeps what comparisons and pushdown need to see.
+        // Inline a simple value, so that comparisons and pushdown can still inspect it.
         if !value.is_volatile() && !value.contains(|kind| matches!(kind, Kind::Case | Kind::And | Kind::Or | Kind::Let))
         {
             return build(self, value);
         }
         let body = build(self, Scalar::new(value.of, Kind::Local(0), []))?;
-        Ok(self.make(body.of, Kind::Let, [value, body]))
+        Ok(self.fold(body.of, Kind::Let, [value, body]))
     }
 
     pub(super) fn record(&mut self, fields: Vec<Scalar>) -> Result<Scalar> {
@@ -403,7 +406,7 @@ impl Binder<'_> {
         let is_shared = self
             .scopes
             .last()
-            .is_some_and(|scope| scope.common_tables == self.common_tables.len());
+            .is_some_and(|scope| scope.cte_count == self.ctes.len());
         let mut earlier = self
             .scopes
             .last()

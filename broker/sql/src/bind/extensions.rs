@@ -1,4 +1,4 @@
-//! What is accepted although PostgreSQL rejects it. None of it changes a query that PostgreSQL answers, except `strftime` patterns.
+//! Extensions to PostgreSQL's SQL. Only `strftime` patterns change the result of a query that PostgreSQL accepts.
 //!
 //! A topic's column types are inferred: JSON and timestamps are `text`, and numbers are `bigint` or `double precision`. If no overload
 //! fits, such operands are converted. The other extensions keep queries working that were written for released versions.
@@ -51,7 +51,7 @@ pub(super) fn type_alias(name: &str) -> Option<Type> {
 }
 
 impl Binder<'_> {
-    /// Whether its type may come from a topic's data, or from a driver that sends every parameter as a string.
+    /// Whether the type may come from a topic's data, or from a driver that sends every parameter as a string.
     fn is_inferred(&self, scalar: &Scalar) -> bool {
         let has_string_parameters = self
             .parameters
@@ -61,7 +61,7 @@ impl Binder<'_> {
     }
 
     /// Argument types to try in order if no overload fits.
-    pub(super) fn inferred_types(&self, name: &str, operands: &[Scalar]) -> Vec<Vec<Type>> {
+    pub(super) fn fallback_types(&self, name: &str, operands: &[Scalar]) -> Vec<Vec<Type>> {
         let is_json =
             name.starts_with("json") || matches!(name, "->" | "->>" | "#>" | "#>>" | "@>" | "<@" | "?" | "?|" | "?&");
         let is_time = matches!(
@@ -95,7 +95,7 @@ impl Binder<'_> {
                     .find(|(from, _)| *from == it.of && (is_json || self.is_inferred(it)))
                     .map_or(it.of, |(_, to)| *to)
             };
-            // One operand, then all.
+            // Relax the type of one operand at a time, then of all.
             for only in (0..operands.len().min(4)).map(Some).chain([None]) {
                 let each = operands.iter().enumerate();
                 attempts.push(
@@ -114,10 +114,10 @@ impl Binder<'_> {
     }
 
     /// Converts an argument. Text that is not JSON is NULL for a JSON function, because a topic can hold anything.
-    pub(super) fn argument(&mut self, mut scalar: Scalar, to: Type) -> Result<Scalar> {
+    pub(super) fn coerce_argument(&mut self, mut scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
             (Text, Json | Jsonb) if scalar.kind == Kind::JsonText => self.convert(scalar.operands.remove(0), to),
-            (Text, Json | Jsonb) => Ok(self.make(to, Kind::TryCast(Vec::new()), [scalar])),
+            (Text, Json | Jsonb) => Ok(self.fold(to, Kind::TryCast(Vec::new()), [scalar])),
             // A cast to `timestamp` would ignore an offset in the text.
             (Text, Type::Timestamp) => self.convert(scalar, TimestampTz).and_then(|it| self.convert(it, to)),
             _ => self.convert(scalar, to),
@@ -128,7 +128,7 @@ impl Binder<'_> {
     pub(super) fn inferred_cast(&mut self, scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
             (Int8, Type::Bool) | (Type::Bool, Int8) if self.is_inferred(&scalar) => self.convert(scalar, Int4),
-            _ if to.category() == 'S' => Ok(self.displayed(scalar)),
+            _ if to.category() == 'S' => Ok(self.format_struct(scalar)),
             (TimestampTz, Int8) if !self.is_datafusion() && matches!(scalar.kind, Kind::Column(_)) => {
                 let seconds = self.call("extract", vec![Scalar::constant(Text, "epoch"), scalar])?;
                 self.call("*", vec![seconds, Scalar::constant(Int4, 1_000)])
@@ -164,9 +164,10 @@ impl Binder<'_> {
         let is_scalar = scalars
             .iter()
             .all(|it| matches!(it.of.category(), 'S' | 'N' | 'B' | 'X'));
-        let usual = common_type(scalars.iter().map(|it| it.of), context)
+        let pg_type = common_type(scalars.iter().map(|it| it.of), context)
             .or_else(|error| if has_text && is_scalar { Ok(Text) } else { Err(error) });
-        self.mixed_type(scalars, usual.clone().ok(), context).map_or(usual, Ok)
+        self.mixed_type(scalars, pg_type.clone().ok(), context)
+            .map_or(pg_type, Ok)
     }
 
     pub(super) fn try_cast(&mut self, value: Scalar, to: Type, modifiers: Vec<i64>) -> Result<Scalar> {
@@ -176,11 +177,11 @@ impl Binder<'_> {
             None if self.is_datafusion() => self.arrow_cast(value, to, true)?,
             None => self.convert(value, to)?,
         };
-        Ok(self.make(to, Kind::TryCast(modifiers), [value]))
+        Ok(self.fold(to, Kind::TryCast(modifiers), [value]))
     }
 
-    /// DataFusion's `date_part`, if only it has this unit for this type, such as the hour of a date.
-    pub(super) fn other_date_part(&self, call: &Scalar) -> Option<Scalar> {
+    /// Falls back to DataFusion's `date_part` if PostgreSQL lacks this unit for the type, such as the hour of a date.
+    pub(super) fn fallback_date_part(&self, call: &Scalar) -> Option<Scalar> {
         let [unit, time] = &call.operands[..] else { return None };
         let zero = if time.of == Type::Interval {
             values::Interval::default().into()
@@ -217,9 +218,9 @@ impl Binder<'_> {
                 let (of, mut operands) = self.unify(vec![present.clone(), absent.clone()], "NVL2")?;
                 operands.insert(
                     0,
-                    Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
+                    Scalar::predicate(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
                 );
-                return Ok(Some(self.make(of, Kind::Case, operands)));
+                return Ok(Some(self.fold(of, Kind::Case, operands)));
             }
             ("date_bin", [stride, time, origin @ ..]) if origin.len() < 2 => {
                 let stride = self.convert(stride.clone(), Type::Interval)?;
@@ -261,14 +262,14 @@ impl Binder<'_> {
             _ => self.typed(operand.clone()),
         });
         let operands = operands.collect::<Result<_>>()?;
-        LibraryCall::bind(name, operands, &self.runtime.session).map(|call| self.library(call))
+        LibraryCall::bind(name, operands, &self.runtime.session).map(|call| self.fold_library_call(call))
     }
 
     /// Evaluates a constant call now, unless that would lose the unit of a timestamp.
-    pub(super) fn library(&mut self, call: Scalar) -> Scalar {
+    pub(super) fn fold_library_call(&mut self, call: Scalar) -> Scalar {
         match call.of {
             Type::Timestamp | TimestampTz if self.is_datafusion() => call,
-            _ => self.make(call.of, call.kind, call.operands),
+            _ => self.fold(call.of, call.kind, call.operands),
         }
     }
 }

@@ -8,29 +8,29 @@ use values::Type;
 
 use super::call::positional;
 use super::names::{self, normalized};
-use super::scope::{Named, Scope, find};
-use super::{Binder, invalid, reject, unsupported};
+use super::scope::{NamedColumn, Scope, find};
+use super::{Binder, invalid, reject_clauses, unsupported};
 use crate::tree::{Comparison, Direction, Kind, Mode, Op, Relation, Scalar, Subquery};
 use crate::{Fault, Result};
 
-pub(super) type Source = (Relation, Scope);
+pub(super) type FromItem = (Relation, Scope);
 
 impl Binder<'_> {
-    pub(super) fn from(&mut self, items: &[TableWithJoins]) -> Result<Source> {
+    pub(super) fn from(&mut self, items: &[TableWithJoins]) -> Result<FromItem> {
         let Some((first, others)) = items.split_first() else {
             return Ok((Relation::unit(), Scope::default()));
         };
-        let mut left = self.joined(first, &Scope::default())?;
+        let mut left = self.table_with_joins(first, &Scope::default())?;
         for item in others {
-            let right = self.joined(item, &left.1)?;
+            let right = self.table_with_joins(item, &left.1)?;
             left = self.join(left, right, JoinType::Inner, &JoinConstraint::None, None)?;
         }
         Ok(left)
     }
 
-    /// `earlier` is what `LATERAL` may use.
-    fn joined(&mut self, item: &TableWithJoins, earlier: &Scope) -> Result<Source> {
-        let mut left = self.factor(&item.relation, earlier)?;
+    /// Binds a table and its joins. `lateral_scope` holds the earlier `FROM` items, which `LATERAL` may reference.
+    fn table_with_joins(&mut self, item: &TableWithJoins, lateral_scope: &Scope) -> Result<FromItem> {
+        let mut left = self.table_factor(&item.relation, lateral_scope)?;
         for join in &item.joins {
             let (kind, constraint) = match &join.join_operator {
                 JoinOperator::CrossJoin(constraint @ JoinConstraint::None) => (JoinType::Inner, constraint),
@@ -53,10 +53,10 @@ impl Binder<'_> {
             {
                 return Err(Fault::Syntax.because("syntax error: JOIN requires ON or USING"));
             }
-            let right = self.factor(&join.relation, &merged(earlier.clone(), left.1.clone())?)?;
+            let right = self.table_factor(&join.relation, &merge_scopes(lateral_scope.clone(), left.1.clone())?)?;
             left = match &join.join_operator {
                 JoinOperator::RightSemi(_) | JoinOperator::RightAnti(_) => {
-                    reject([(
+                    reject_clauses([(
                         right.0.outer_columns().keys().any(|id| left.0.has(*id)),
                         "a LATERAL reference in a right join",
                     )])?;
@@ -71,9 +71,9 @@ impl Binder<'_> {
         Ok(left)
     }
 
-    fn factor(&mut self, factor: &TableFactor, earlier: &Scope) -> Result<Source> {
-        self.count_copied(earlier.columns.len() / 8)?;
-        let earlier = &mut earlier.clone();
+    fn table_factor(&mut self, factor: &TableFactor, lateral_scope: &Scope) -> Result<FromItem> {
+        self.count_copied(lateral_scope.columns.len() / 8)?;
+        let lateral_scope = &mut lateral_scope.clone();
         match factor {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
                 Err(Fault::Unsupported.because("TABLESAMPLE is not supported; use WHERE random() < 0.1"))
@@ -89,7 +89,7 @@ impl Binder<'_> {
             } if with_hints.is_empty() || self.is_datafusion() => {
                 let name = names::table_name(&names::parts(name));
                 let common = if name.schema.is_none() {
-                    self.use_common_table(&name.name)?
+                    self.inline_cte(&name.name)?
                 } else {
                     None
                 };
@@ -107,7 +107,7 @@ impl Binder<'_> {
                         return Err(Fault::Internal.because("a table is not open"));
                     }
                 };
-                source(relation, columns, name.name, alias.as_ref())
+                new_from_item(relation, columns, name.name, alias.as_ref())
             }
             TableFactor::Derived {
                 lateral,
@@ -116,11 +116,11 @@ impl Binder<'_> {
                 ..
             } => {
                 let (relation, columns) = if *lateral {
-                    self.in_scope(earlier, |this| this.subquery(subquery))?
+                    self.in_scope(lateral_scope, |this| this.subquery(subquery))?
                 } else {
                     self.subquery(subquery)?
                 };
-                source(relation, columns, String::new(), alias.as_ref())
+                new_from_item(relation, columns, String::new(), alias.as_ref())
             }
             TableFactor::Table {
                 name,
@@ -130,8 +130,8 @@ impl Binder<'_> {
                 ..
             } => {
                 let arguments = ast_arguments.args.iter().map(positional).collect::<Result<Vec<_>>>()?;
-                self.in_scope(earlier, |this| {
-                    this.function_source(&names::last(name), &arguments, *with_ordinality, alias.as_ref())
+                self.in_scope(lateral_scope, |this| {
+                    this.table_function(&names::unqualified(name), &arguments, *with_ordinality, alias.as_ref())
                 })
             }
             TableFactor::Function {
@@ -142,8 +142,8 @@ impl Binder<'_> {
                 ..
             } => {
                 let arguments = args.iter().map(positional).collect::<Result<Vec<_>>>()?;
-                self.in_scope(earlier, |this| {
-                    this.function_source(&names::last(name), &arguments, *with_ordinality, alias.as_ref())
+                self.in_scope(lateral_scope, |this| {
+                    this.table_function(&names::unqualified(name), &arguments, *with_ordinality, alias.as_ref())
                 })
             }
             TableFactor::UNNEST {
@@ -154,14 +154,14 @@ impl Binder<'_> {
                 ..
             } => {
                 let arguments: Vec<_> = array_exprs.iter().collect();
-                self.in_scope(earlier, |this| {
-                    this.function_source("unnest", &arguments, *with_ordinality, alias.as_ref())
+                self.in_scope(lateral_scope, |this| {
+                    this.table_function("unnest", &arguments, *with_ordinality, alias.as_ref())
                 })
             }
             TableFactor::NestedJoin {
                 table_with_joins,
                 alias,
-            } => match (self.joined(table_with_joins, earlier)?, alias) {
+            } => match (self.table_with_joins(table_with_joins, lateral_scope)?, alias) {
                 (source, None) => Ok(source),
                 ((relation, scope), Some(_)) => Ok((relation, aliased(scope.columns, String::new(), alias.as_ref())?)),
             },
@@ -171,12 +171,12 @@ impl Binder<'_> {
 
     fn join(
         &mut self,
-        mut left: Source,
-        mut right: Source,
+        mut left: FromItem,
+        mut right: FromItem,
         kind: JoinType,
         constraint: &JoinConstraint,
         as_of: Option<&Expr>,
-    ) -> Result<Source> {
+    ) -> Result<FromItem> {
         let (left_scope, left_ranges) = (left.1.clone(), left.1.ranges.len());
         let is_lateral = as_of.is_some() || right.0.outer_columns().keys().any(|id| left.0.has(*id));
         if matches!(kind, JoinType::Right | JoinType::Full) {
@@ -207,11 +207,11 @@ impl Binder<'_> {
             let (of, mut both) = self.unify(vec![one.value, other.value], "JOIN/USING")?;
             let value = match kind {
                 JoinType::Full => Scalar::new(of, Kind::Coalesce, both),
-                // The side that needs no conversion.
+                // Prefer the side that needs no conversion.
                 JoinType::Inner => both.remove(usize::from(types[0] != of && types[1] == of)),
                 _ => both.remove(usize::from(kind == JoinType::Right)),
             };
-            columns.push(Named {
+            columns.push(NamedColumn {
                 name: one.name,
                 value: self.copy(&value)?,
             });
@@ -219,27 +219,27 @@ impl Binder<'_> {
         if matches!(kind, JoinType::Left | JoinType::Full) && !is_lateral {
             right = self.mark_presence(right);
         }
-        let mut scope = merged(left.1, right.1)?;
+        let mut scope = merge_scopes(left.1, right.1)?;
         scope.columns.splice(0..0, columns);
         if let JoinConstraint::On(condition) = constraint {
             let condition = self.in_scope(&mut scope, |this| this.row_expression(condition, "JOIN conditions"))?;
-            conditions.push(self.boolean(condition, "JOIN/ON")?);
+            conditions.push(self.require_boolean(condition, "JOIN/ON")?);
         }
         let on = Scalar::all(conditions);
         match kind {
             JoinType::LeftSemi | JoinType::LeftAnti if !is_lateral => Ok((left.0.join(right.0, kind, on), left_scope)),
             _ if !is_lateral => Ok((left.0.join(right.0, kind, on), scope)),
-            JoinType::Inner => Ok((self.apply(left.0, right.0, false).0.filter(on), scope)),
+            JoinType::Inner => Ok((self.lateral_join(left.0, right.0, false).0.filter(on), scope)),
             JoinType::Left => {
                 let matches = match as_of {
-                    Some(condition) => nearest(
+                    Some(condition) => asof_match(
                         right.0,
                         on,
                         self.in_scope(&mut scope, |this| this.row_expression(condition, "MATCH_CONDITION"))?,
                     )?,
                     None => right.0.filter(on),
                 };
-                let (relation, is_present) = self.apply(left.0, matches, true);
+                let (relation, is_present) = self.lateral_join(left.0, matches, true);
                 let marked = scope.ranges[left_ranges..]
                     .iter_mut()
                     .filter(|range| range.is_present.value().is_some());
@@ -250,9 +250,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Adds a column that tells a table's rows from those that an outer join adds.
-    fn mark_presence(&mut self, (relation, mut scope): Source) -> Source {
-        let (marker, truth) = self.column_for(Scalar::truth(true));
+    /// Adds a marker column that distinguishes a table's rows from the NULL-extended rows of an outer join.
+    fn mark_presence(&mut self, (relation, mut scope): FromItem) -> FromItem {
+        let (marker, truth) = self.column_for(Scalar::boolean(true));
         scope
             .ranges
             .iter_mut()
@@ -262,8 +262,8 @@ impl Binder<'_> {
     }
 
     /// Joins each left row with the rows that the right side returns for it. Also returns the test for a right row's presence.
-    fn apply(&mut self, left: Relation, right: Relation, is_outer: bool) -> (Relation, Scalar) {
-        let is_present = |number: Scalar| Scalar::test(Kind::IsNull { negated: true }, [number]);
+    fn lateral_join(&mut self, left: Relation, right: Relation, is_outer: bool) -> (Relation, Scalar) {
+        let is_present = |number: Scalar| Scalar::predicate(Kind::IsNull { negated: true }, [number]);
         if matches!(right.op, Op::Unnest { .. }) && right.inputs[0].is_unit() {
             let number = right.columns[right.columns.len() - 1].read();
             return (
@@ -271,7 +271,7 @@ impl Binder<'_> {
                 is_present(number),
             );
         }
-        let (row, number) = (self.column(Type::Record), self.column(Type::Int8));
+        let (row, number) = (self.new_column(Type::Record), self.new_column(Type::Int8));
         let fields = right
             .columns
             .iter()
@@ -287,8 +287,8 @@ impl Binder<'_> {
     }
 }
 
-/// The right row of an `ASOF JOIN`: the one that meets the comparison most narrowly.
-fn nearest(right: Relation, on: Scalar, comparison: Scalar) -> Result<Relation> {
+/// Selects the right row of an `ASOF JOIN`: the closest row that satisfies the comparison.
+fn asof_match(right: Relation, on: Scalar, comparison: Scalar) -> Result<Relation> {
     let is_right = |side: &Scalar| side.columns().iter().any(|id| right.has(*id));
     let is_descending = match (
         &comparison.kind,
@@ -316,29 +316,34 @@ fn nearest(right: Relation, on: Scalar, comparison: Scalar) -> Result<Relation> 
     Ok(sorted.then(Op::Limit, [0, 1].map(|it| Scalar::constant(Type::Int8, it)).into(), &[]))
 }
 
-fn source(relation: Relation, names: Vec<String>, name: String, alias: Option<&TableAlias>) -> Result<Source> {
-    let columns = names.into_iter().zip(&relation.columns).map(|(name, column)| Named {
-        name,
-        value: column.read(),
-    });
+fn new_from_item(relation: Relation, names: Vec<String>, name: String, alias: Option<&TableAlias>) -> Result<FromItem> {
+    let columns = names
+        .into_iter()
+        .zip(&relation.columns)
+        .map(|(name, column)| NamedColumn {
+            name,
+            value: column.read(),
+        });
     let scope = aliased(columns.collect(), name, alias)?;
     Ok((relation, scope))
 }
 
-pub(super) fn aliased(mut columns: Vec<Named>, name: String, alias: Option<&TableAlias>) -> Result<Scope> {
+pub(super) fn aliased(mut columns: Vec<NamedColumn>, name: String, alias: Option<&TableAlias>) -> Result<Scope> {
     let mut names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
-    rename(&mut names, alias)?;
+    apply_column_aliases(&mut names, alias)?;
     columns
         .iter_mut()
         .zip(names)
         .for_each(|(column, name)| column.name = name);
-    Ok(Scope::of(alias.map_or(name, |alias| normalized(&alias.name)), columns))
+    Ok(Scope::for_table(
+        alias.map_or(name, |alias| normalized(&alias.name)),
+        columns,
+    ))
 }
 
-/// Applies an alias's column names.
-pub(super) fn rename(names: &mut [String], alias: Option<&TableAlias>) -> Result<()> {
+pub(super) fn apply_column_aliases(names: &mut [String], alias: Option<&TableAlias>) -> Result<()> {
     let aliases = alias.map_or(&[][..], |alias| &alias.columns);
-    reject([(
+    reject_clauses([(
         aliases.iter().any(|column| column.data_type.is_some()),
         "a column definition list",
     )])?;
@@ -355,7 +360,7 @@ pub(super) fn rename(names: &mut [String], alias: Option<&TableAlias>) -> Result
     Ok(())
 }
 
-fn merged(mut left: Scope, right: Scope) -> Result<Scope> {
+fn merge_scopes(mut left: Scope, right: Scope) -> Result<Scope> {
     if let Some(range) = right
         .ranges
         .iter()
@@ -373,7 +378,7 @@ fn merged(mut left: Scope, right: Scope) -> Result<Scope> {
 }
 
 /// Removes a `USING` column from the unqualified names of one side.
-fn take_column(scope: &mut Scope, name: &[Ident], side: &str) -> Result<Named> {
+fn take_column(scope: &mut Scope, name: &[Ident], side: &str) -> Result<NamedColumn> {
     let missing = || {
         Fault::NoColumn.because(format!(
             "column {} in USING does not exist in the {side} table",

@@ -3,21 +3,21 @@
 use datafusion::sql::sqlparser::ast::{DataType, Expr, TableAlias};
 use values::Type;
 
-use super::from::{Source, aliased};
+use super::from::{FromItem, aliased};
 use super::names::{self, normalized};
-use super::scope::{Named, Scope};
-use super::{Binder, reject, unsupported};
+use super::scope::{NamedColumn, Scope};
+use super::{Binder, reject_clauses, unsupported};
 use crate::tree::{Kind, Relation, Scalar};
 use crate::{Fault, Result};
 
 impl Binder<'_> {
-    pub(super) fn function_source(
+    pub(super) fn table_function(
         &mut self,
         name: &str,
         arguments: &[&Expr],
         has_ordinality: bool,
         alias: Option<&TableAlias>,
-    ) -> Result<Source> {
+    ) -> Result<FromItem> {
         let arguments = arguments
             .iter()
             .map(|argument| self.row_expression(argument, "functions in FROM"))
@@ -59,17 +59,17 @@ impl Binder<'_> {
                             .iter()
                             .cloned()
                             .zip(value.operands)
-                            .map(|(name, value)| Named { name, value }),
+                            .map(|(name, value)| NamedColumn { name, value }),
                     );
                 }
                 _ if value.of == Type::Record => {
                     return Err(unsupported("a function in FROM that returns records of unknown type"));
                 }
-                Kind::Function(call) if call.function.columns.len() == 1 => columns.push(Named {
+                Kind::Function(call) if call.function.columns.len() == 1 => columns.push(NamedColumn {
                     name: call.function.columns[0].0.to_owned(),
                     value,
                 }),
-                _ => columns.push(Named {
+                _ => columns.push(NamedColumn {
                     name: default_name.clone(),
                     value,
                 }),
@@ -81,7 +81,7 @@ impl Binder<'_> {
             .columns
             .last()
             .map_or(Scalar::constant(Type::Int8, 1), |number| number.read());
-        // Each becomes a column, so that an outer join makes it NULL.
+        // Compute each remaining value as a column, so that an outer join can set it to NULL.
         let computed = values
             .into_iter()
             .filter(|value| !value.contains(|kind| matches!(kind, Kind::Column(id) if relation.has(*id))));
@@ -93,7 +93,7 @@ impl Binder<'_> {
             })
             .collect();
         if !computed.is_empty() {
-            reject([(
+            reject_clauses([(
                 has_ordinality,
                 "WITH ORDINALITY for a function that does not return a set",
             )])?;
@@ -103,14 +103,14 @@ impl Binder<'_> {
             relation = relation.filter(self.operator("<>", columns[0].value.clone(), end)?);
         }
         // DataFusion calls this column `value`. The other dialect's name works too.
-        let mut fallbacks = Vec::from_iter(is_series.then(|| Named {
+        let mut fallbacks = Vec::from_iter(is_series.then(|| NamedColumn {
             name: "value".to_owned(),
             ..columns[0].clone()
         }));
         if is_series && self.is_datafusion() {
             std::mem::swap(&mut columns[0], &mut fallbacks[0]);
         }
-        columns.extend(has_ordinality.then(|| Named {
+        columns.extend(has_ordinality.then(|| NamedColumn {
             name: "ordinality".to_owned(),
             value: number,
         }));
@@ -137,7 +137,7 @@ impl Binder<'_> {
         } else {
             Type::Json
         };
-        let mut object = self.argument(document, of)?;
+        let mut object = self.coerce_argument(document, of)?;
         if name.ends_with("set") {
             object = self.call(&format!("{of}_array_elements"), vec![object])?;
         }
@@ -146,13 +146,13 @@ impl Binder<'_> {
             let (to, modifiers) = names::data_type(&data_type)?;
             // A cast would truncate a string, and would not read a JSON array.
             let is_cast = to.element().is_none() && (to.category() != 'S' || modifiers.is_empty());
-            reject([(!is_cast, "an array or a string length in a column definition list")])?;
+            reject_clauses([(!is_cast, "an array or a string length in a column definition list")])?;
             let operands = vec![self.copy(&object)?, Scalar::constant(Type::Text, name.as_str())];
             let mut field = self.call("->>", operands.clone())?;
             if matches!(to, Type::Json | Type::Jsonb) {
                 field = self
                     .call("->", operands)?
-                    .only_if(Scalar::test(Kind::IsNull { negated: true }, [field]));
+                    .only_if(Scalar::predicate(Kind::IsNull { negated: true }, [field]));
             }
             fields.push(self.cast(field, to, modifiers)?);
             names.push(name);

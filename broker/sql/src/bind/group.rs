@@ -6,19 +6,19 @@ use values::{Type, Value};
 
 use super::expression::require_single_row;
 use super::names::normalized;
-use super::scope::{Named, find};
-use super::{Binder, invalid, reject, unsupported};
+use super::scope::{NamedColumn, find};
+use super::{Binder, invalid, reject_clauses, unsupported};
 use crate::tree::{Column, Id, Kind, Op, Relation, Scalar};
 use crate::{Fault, Result};
 
-/// As in PostgreSQL.
-const MAX_SETS: usize = 4_096;
+/// PostgreSQL's limit.
+const MAX_GROUPING_SETS: usize = 4_096;
 
-/// The keys of `GROUP BY`, and its grouping sets as positions among them.
+/// The keys of `GROUP BY`, and its grouping sets as indexes into `keys`.
 pub(super) struct Grouping {
     keys: Vec<(Column, Scalar)>,
     sets: Vec<Vec<usize>>,
-    /// Which set a group belongs to.
+    /// The index of the grouping set that a group belongs to.
     set: Column,
     calls: Vec<(Column, Scalar)>,
 }
@@ -32,11 +32,11 @@ impl Grouping {
 }
 
 impl Binder<'_> {
-    pub(super) fn grouping(&mut self, clause: &GroupByExpr, outputs: &[Named]) -> Result<Grouping> {
+    pub(super) fn grouping(&mut self, clause: &GroupByExpr, outputs: &[NamedColumn]) -> Result<Grouping> {
         let mut grouping = Grouping {
             keys: Vec::new(),
             sets: vec![Vec::new()],
-            set: self.column(Type::Int4),
+            set: self.new_column(Type::Int4),
             calls: Vec::new(),
         };
         let items = match clause {
@@ -81,8 +81,8 @@ impl Binder<'_> {
                 Expr::Tuple(keys) => lists(std::slice::from_ref(keys))?,
                 key => lists(&[vec![key.clone()]])?,
             };
-            if grouping.sets.len() * choices.len() > MAX_SETS {
-                return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_SETS} grouping sets")));
+            if grouping.sets.len() * choices.len() > MAX_GROUPING_SETS {
+                return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_GROUPING_SETS} grouping sets")));
             }
             grouping.sets = grouping
                 .sets
@@ -95,7 +95,7 @@ impl Binder<'_> {
     }
 
     /// Unlike in `ORDER BY`, an input column takes precedence over an output column.
-    fn group_key(&mut self, key: &Expr, outputs: &[Named]) -> Result<Scalar> {
+    fn group_key(&mut self, key: &Expr, outputs: &[NamedColumn]) -> Result<Scalar> {
         let is_input = match (key, self.scopes.last()) {
             (Expr::Identifier(name), Some(scope)) => {
                 let name = std::slice::from_ref(name);
@@ -115,7 +115,7 @@ impl Binder<'_> {
     }
 
     fn add_key(&mut self, grouping: &mut Grouping, key: Scalar) -> Result<usize> {
-        let key = self.key(key)?;
+        let key = self.sortable_key(key)?;
         if !key.contains(Kind::returns_set) || key.contains(|kind| kind.is_aggregate() || kind.is_window()) {
             require_single_row(&key, "GROUP BY")?;
         }
@@ -136,14 +136,14 @@ impl Binder<'_> {
         mut grouping: Grouping,
         scalars: &mut [&mut Scalar],
     ) -> Result<Relation> {
-        // Its uses, which are NULL in the other sets, cannot be told from equal constants.
+        // A constant key is NULL in the sets that omit it, but references to it look the same as equal literals.
         let is_partial = |at: &usize| !grouping.sets.iter().all(|set| set.contains(at));
         let has_constant = (0..grouping.keys.len())
             .filter(is_partial)
             .any(|at| grouping.keys[at].1.value().is_some());
-        reject([(has_constant, "a constant key in only some grouping sets")])?;
+        reject_clauses([(has_constant, "a constant key in only some grouping sets")])?;
         for scalar in scalars {
-            self.over_groups(scalar, &input, &mut grouping)?;
+            self.rewrite_grouped(scalar, &input, &mut grouping)?;
         }
         let Grouping {
             mut keys,
@@ -154,17 +154,19 @@ impl Binder<'_> {
         let mut input = self.expand_sets(input, &mut keys.iter_mut().map(|(_, key)| key).collect::<Vec<_>>());
         if sets.len() > 1 {
             // Each row is repeated for each set. An empty set has a group even without rows, which the outer join provides.
-            let (is_row, truth) = self.column_for(Scalar::truth(true));
+            let (is_row, truth) = self.column_for(Scalar::boolean(true));
             let numbers = (0..sets.len())
                 .map(|number| Scalar::constant(Type::Int4, number as i64))
                 .collect();
             let numbers = Relation::new(Op::Values(sets.len()), [], numbers, vec![set]);
-            let has_group = Scalar::test(Kind::Or, [is_row.read(), is_among(set, &sets, <[_]>::is_empty)]);
+            let has_group = Scalar::predicate(Kind::Or, [is_row.read(), in_grouping_sets(set, &sets, <[_]>::is_empty)]);
             input = numbers
                 .join(input.extend([(is_row, truth.clone())]), JoinType::Left, truth)
                 .filter(has_group);
             for (at, (_, key)) in keys.iter_mut().enumerate() {
-                *key = key.clone().only_if(is_among(set, &sets, |keys| keys.contains(&at)));
+                *key = key
+                    .clone()
+                    .only_if(in_grouping_sets(set, &sets, |keys| keys.contains(&at)));
             }
             for filter in calls.iter_mut().filter_map(|(_, call)| call.operands.last_mut()) {
                 *filter = filter.clone().only_if(is_row.read());
@@ -174,7 +176,7 @@ impl Binder<'_> {
         Ok(input.compute(Op::Aggregate, keys.into_iter().chain(calls)))
     }
 
-    fn over_groups(&mut self, scalar: &mut Scalar, input: &Relation, grouping: &mut Grouping) -> Result<()> {
+    fn rewrite_grouped(&mut self, scalar: &mut Scalar, input: &Relation, grouping: &mut Grouping) -> Result<()> {
         if let Some((column, _)) = grouping
             .keys
             .iter()
@@ -187,7 +189,7 @@ impl Binder<'_> {
             Kind::Aggregate(_) if scalar.has_columns() && !scalar.columns().iter().any(|id| input.has(*id)) => {
                 return Err(unsupported("an aggregate of only an outer query's columns"));
             }
-            Kind::Aggregate(_) => *scalar = self.extract(scalar, &mut grouping.calls),
+            Kind::Aggregate(_) => *scalar = self.extract_call(scalar, &mut grouping.calls),
             Kind::Grouping => {
                 let keys = scalar
                     .operands
@@ -216,7 +218,7 @@ impl Binder<'_> {
             Kind::Column(id)
                 if self.is_datafusion()
                     && grouping.sets.len() == 1
-                    && is_determined(
+                    && depends_on_keys(
                         input,
                         id,
                         &grouping.keys.iter().map(|(_, key)| key.clone()).collect::<Vec<_>>(),
@@ -242,7 +244,7 @@ impl Binder<'_> {
             _ => scalar
                 .operands
                 .iter_mut()
-                .try_for_each(|operand| self.over_groups(operand, input, grouping))?,
+                .try_for_each(|operand| self.rewrite_grouped(operand, input, grouping))?,
         }
         Ok(())
     }
@@ -260,7 +262,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Set-returning calls of one nesting level advance together.
+    /// Moves set-returning calls into `Unnest` operators. Calls at the same nesting level run in lockstep.
     pub(super) fn expand_sets(&mut self, mut input: Relation, scalars: &mut [&mut Scalar]) -> Relation {
         loop {
             let mut calls = Vec::new();
@@ -271,7 +273,7 @@ impl Binder<'_> {
                 return input;
             }
             let (mut columns, calls): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
-            columns.push(self.column(Type::Int8));
+            columns.push(self.new_column(Type::Int8));
             input = input.then(Op::Unnest { is_outer: false }, calls, &columns);
         }
     }
@@ -283,7 +285,7 @@ impl Binder<'_> {
         calls: &mut Vec<(Column, Scalar)>,
     ) {
         if is_call(&scalar.kind) && !scalar.operands.iter().any(|operand| operand.contains(is_call)) {
-            *scalar = self.extract(scalar, calls);
+            *scalar = self.extract_call(scalar, calls);
         } else {
             scalar
                 .operands
@@ -292,10 +294,13 @@ impl Binder<'_> {
         }
     }
 
-    /// The column for a call, which identical calls share.
-    fn extract(&mut self, call: &Scalar, calls: &mut Vec<(Column, Scalar)>) -> Scalar {
-        let known = calls.iter().find(|(_, known)| known == call).map(|(column, _)| *column);
-        let column = known.unwrap_or_else(|| {
+    /// Adds `call` to `calls` and returns a reference to its column. Identical calls share a column.
+    fn extract_call(&mut self, call: &Scalar, calls: &mut Vec<(Column, Scalar)>) -> Scalar {
+        let existing = calls
+            .iter()
+            .find(|(_, existing)| existing == call)
+            .map(|(column, _)| *column);
+        let column = existing.unwrap_or_else(|| {
             calls.push(self.column_for(call.clone()));
             calls[calls.len() - 1].0
         });
@@ -303,18 +308,18 @@ impl Binder<'_> {
     }
 }
 
-fn is_among(set: Column, sets: &[Vec<usize>], test: impl Fn(&[usize]) -> bool) -> Scalar {
+fn in_grouping_sets(set: Column, sets: &[Vec<usize>], test: impl Fn(&[usize]) -> bool) -> Scalar {
     let numbers = sets
         .iter()
         .zip(0_i64..)
         .filter(|(keys, _)| test(keys))
         .map(|(_, number)| Value::Int(number));
     let numbers = Scalar::constant(Type::Array(&Type::Int4), numbers.collect::<Vec<_>>());
-    Scalar::test(Kind::In(Some(Default::default())), [set.read(), numbers])
+    Scalar::predicate(Kind::In(Some(Default::default())), [set.read(), numbers])
 }
 
-/// Whether the column comes from a grouped subquery whose keys are all among these.
-fn is_determined(relation: &Relation, id: Id, keys: &[Scalar]) -> bool {
+/// Whether column `id` comes from a grouped subquery whose grouping keys are all in `keys`.
+fn depends_on_keys(relation: &Relation, id: Id, keys: &[Scalar]) -> bool {
     let mut computed = relation.columns.iter().zip(&relation.scalars);
     match relation.op {
         _ if !relation.has(id) => false,
@@ -323,11 +328,11 @@ fn is_determined(relation: &Relation, id: Id, keys: &[Scalar]) -> bool {
             let keys = computed.clone().filter(|(column, _)| keys.contains(&column.read()));
             let keys: Vec<_> = keys.map(|(_, scalar)| scalar.clone()).collect();
             computed.any(|(column, scalar)| match scalar.kind {
-                Kind::Column(source) if column.id == id => is_determined(&relation.inputs[0], source, &keys),
+                Kind::Column(source) if column.id == id => depends_on_keys(&relation.inputs[0], source, &keys),
                 _ => false,
             })
         }
         Op::Union | Op::Recursive { .. } => false,
-        _ => relation.inputs.iter().any(|input| is_determined(input, id, keys)),
+        _ => relation.inputs.iter().any(|input| depends_on_keys(input, id, keys)),
     }
 }

@@ -12,7 +12,7 @@ impl Binder<'_> {
         use ast::Value::{DollarQuotedString, EscapedStringLiteral, SingleQuotedString, UnicodeStringLiteral};
         let text = match literal {
             ast::Value::Null => return Ok(Scalar::null(Type::Unknown)),
-            ast::Value::Boolean(truth) => return Ok(Scalar::truth(*truth)),
+            ast::Value::Boolean(truth) => return Ok(Scalar::boolean(*truth)),
             ast::Value::Number(digits, _) => return self.number_literal(digits),
             ast::Value::HexStringLiteral(digits) => {
                 let text = format!("\\x{}{digits}", "0".repeat(digits.len() % 2));
@@ -77,7 +77,7 @@ impl Binder<'_> {
     }
 }
 
-/// A minus belongs to its number, so that `-2147483648` is an `integer`.
+/// Folds a unary minus into a numeric literal, so that `-2147483648` is an `integer`.
 pub(super) fn signed_number(expression: &Expr) -> Option<String> {
     match expression {
         Expr::Value(ast::ValueWithSpan {

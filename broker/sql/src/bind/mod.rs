@@ -1,7 +1,7 @@
 //! Binds a parsed query: resolves its names, types and overloads as PostgreSQL does, and builds its [tree](crate::tree).
 //!
-//! Invariant: syntax that is not handled here is an error, never ignored. Binding does no I/O: it asks for each table that it lacks.
-//! [`extensions`] and [`dialect`] have what is accepted although PostgreSQL rejects it.
+//! Invariant: unhandled syntax is an error, never ignored. Binding does no I/O: it asks the caller to open each missing
+//! table. [`extensions`] and [`dialect`] cover queries that Weir accepts and PostgreSQL rejects.
 
 mod access;
 mod aggregate;
@@ -36,19 +36,19 @@ use crate::statement::Parameter;
 use crate::tree::{Column, Id, Kind, Relation, Scalar};
 use crate::{Error, Fault, Result};
 pub(crate) use dialect::{Dialect, is_overflow};
-use query::CommonTable;
+use query::BoundCte;
 use scope::Scope;
 
-/// Of a result, as in PostgreSQL.
+/// PostgreSQL's limit on the columns of a result.
 const MAX_COLUMNS: usize = 1_664;
-/// Of the parts that binding copies, such as a `WITH` query for each use.
-const MAX_COPIED_PARTS: usize = 200_000;
-/// Further constant expressions are evaluated for each row, within the query's memory.
+/// Limits the tree nodes that binding may copy. A `WITH` query, for example, is copied for each use.
+const MAX_COPIED_NODES: usize = 200_000;
+/// The budget for constant folding. Beyond it, expressions are evaluated per row, within the query's memory limit.
 const MAX_CONSTANT_BYTES: usize = 8 << 20;
 
 /// The names and types of a record, and the fields of nested records.
 #[derive(Clone, Default, PartialEq)]
-struct Fields(Arc<[(String, Type, Option<Fields>)]>);
+struct RecordFields(Arc<[(String, Type, Option<RecordFields>)]>);
 
 /// The name of a topic or a catalog table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -64,7 +64,7 @@ pub(crate) struct Table {
 }
 
 /// A query that is ready to be planned.
-pub(crate) struct Bound {
+pub(crate) struct BoundQuery {
     pub(crate) relation: Relation,
     pub(crate) names: Vec<String>,
     pub(crate) parameter_types: Vec<Type>,
@@ -72,10 +72,10 @@ pub(crate) struct Bound {
     pub(crate) overflows: bool,
 }
 
-pub(crate) enum Binding {
-    Done(Bound),
-    /// Open this table, and bind again.
-    Needs(TableName),
+pub(crate) enum BindOutcome {
+    Done(BoundQuery),
+    /// The caller must open this table and bind again.
+    NeedsTable(TableName),
 }
 
 struct Binder<'a> {
@@ -85,20 +85,20 @@ struct Binder<'a> {
     missing: Option<TableName>,
     parameters: &'a [Parameter],
     parameter_types: Vec<Type>,
-    /// Innermost last.
+    /// The stack of query scopes, innermost last.
     scopes: Vec<Scope>,
-    common_tables: Vec<CommonTable>,
-    /// The queries of `WITH RECURSIVE` that are not bound yet, and where their list starts in `common_tables`.
-    later_tables: Vec<(String, usize)>,
+    ctes: Vec<BoundCte>,
+    /// The `WITH RECURSIVE` queries that are not bound yet, each with the index in `ctes` where its list starts.
+    pending_ctes: Vec<(String, usize)>,
     /// The fields of columns of type `record`.
-    records: HashMap<Id, Fields>,
-    /// Of computed columns, in DataFusion's dialect.
+    record_fields: HashMap<Id, RecordFields>,
+    /// The Arrow types of computed columns. Only DataFusion's dialect uses them.
     arrow_types: HashMap<Id, DataType>,
     has_structs: bool,
     overflows: bool,
     next_id: Id,
     bound_expressions: usize,
-    copied_parts: usize,
+    copied_nodes: usize,
     constant_bytes: usize,
 }
 
@@ -109,7 +109,7 @@ pub(crate) fn bind(
     tables: &HashMap<TableName, Table>,
     runtime: &Arc<Runtime>,
     bound_expressions: &mut usize,
-) -> Result<Binding> {
+) -> Result<BindOutcome> {
     let mut binder = Binder {
         dialect,
         runtime,
@@ -118,25 +118,29 @@ pub(crate) fn bind(
         parameters,
         parameter_types: parameters.iter().map(|parameter| parameter.of).collect(),
         scopes: Vec::new(),
-        common_tables: Vec::new(),
-        later_tables: Vec::new(),
-        records: HashMap::new(),
+        ctes: Vec::new(),
+        pending_ctes: Vec::new(),
+        record_fields: HashMap::new(),
         arrow_types: HashMap::new(),
         has_structs: false,
         overflows: false,
         next_id: 0,
         bound_expressions: 0,
-        copied_parts: 0,
+        copied_nodes: 0,
         constant_bytes: 0,
     };
     let result = binder.subquery(query);
     *bound_expressions = binder.bound_expressions;
     if let Some(name) = binder.missing {
-        return Ok(Binding::Needs(name));
+        return Ok(BindOutcome::NeedsTable(name));
     }
     let (mut relation, names) = result?;
     if binder.has_structs {
-        let columns = relation.columns.iter().map(|it| binder.displayed(it.read())).collect();
+        let columns = relation
+            .columns
+            .iter()
+            .map(|it| binder.format_struct(it.read()))
+            .collect();
         relation = binder.project(relation, columns);
     }
     assert!(
@@ -144,7 +148,7 @@ pub(crate) fn bind(
         "the query uses a column that it does not produce"
     );
     let parameter_types = binder.parameter_types.into_iter().map(coerce::or_text).collect();
-    Ok(Binding::Done(Bound {
+    Ok(BindOutcome::Done(BoundQuery {
         relation,
         names,
         parameter_types,
@@ -153,16 +157,16 @@ pub(crate) fn bind(
 }
 
 impl Binder<'_> {
-    fn column(&mut self, of: Type) -> Column {
+    fn new_column(&mut self, of: Type) -> Column {
         self.next_id += 1;
         Column { id: self.next_id, of }
     }
 
     /// A new column for an expression's value.
     fn column_for(&mut self, scalar: Scalar) -> (Column, Scalar) {
-        let column = self.column(scalar.of);
+        let column = self.new_column(scalar.of);
         if let Some(fields) = self.fields_of(&scalar) {
-            self.records.insert(column.id, fields);
+            self.record_fields.insert(column.id, fields);
         }
         if self.is_datafusion() {
             self.arrow_types.insert(column.id, self.arrow_type(&scalar));
@@ -170,12 +174,12 @@ impl Binder<'_> {
         (column, scalar)
     }
 
-    fn fields_of(&self, record: &Scalar) -> Option<Fields> {
+    fn fields_of(&self, record: &Scalar) -> Option<RecordFields> {
         match &record.kind {
-            Kind::Column(id) => self.records.get(id).cloned(),
+            Kind::Column(id) => self.record_fields.get(id).cloned(),
             Kind::Record(names) => {
                 let fields = names.iter().zip(&record.operands);
-                Some(Fields(
+                Some(RecordFields(
                     fields
                         .map(|(name, it)| (name.clone(), it.of, self.fields_of(it)))
                         .collect(),
@@ -192,20 +196,20 @@ impl Binder<'_> {
         }
     }
 
-    /// The fields of the records among these, if they agree. Those of nested records are kept only for a single one.
-    fn common_fields(&self, scalars: &[Scalar]) -> Option<Fields> {
+    /// The fields of the records in `scalars`, if all have the same. Nested fields are kept only for a single record.
+    fn common_fields(&self, scalars: &[Scalar]) -> Option<RecordFields> {
         let records = scalars
             .iter()
             .filter(|it| it.of == Type::Record && it.value() != Some(&values::Value::Null));
-        let flat = |fields: Fields| fields.0.iter().map(|it| (it.0.clone(), it.1, None)).collect::<Vec<_>>();
+        let flat = |fields: RecordFields| fields.0.iter().map(|it| (it.0.clone(), it.1, None)).collect::<Vec<_>>();
         records.map(|it| self.fields_of(it)).reduce(|one, other| {
             let fields = flat(one?);
-            (fields == flat(other?)).then(|| Fields(fields.into()))
+            (fields == flat(other?)).then(|| RecordFields(fields.into()))
         })?
     }
 
-    /// Builds an expression, and evaluates it now if it is constant. If that fails, only a row that needs its value fails.
-    fn make(&mut self, of: Type, kind: Kind, operands: impl Into<Vec<Scalar>>) -> Scalar {
+    /// Builds an expression and folds it if it is constant. An error is deferred until a row needs the value.
+    fn fold(&mut self, of: Type, kind: Kind, operands: impl Into<Vec<Scalar>>) -> Scalar {
         let scalar = Scalar::new(of, kind, operands);
         let is_constant = match scalar.kind {
             Kind::Let | Kind::Quantified { .. } => {
@@ -231,16 +235,16 @@ impl Binder<'_> {
     }
 
     fn copy(&mut self, scalar: &Scalar) -> Result<Scalar> {
-        let mut parts = 0;
-        scalar.visit(&mut |part| parts += 1 + part.value().map_or(0, |value| value.size() / 128));
-        self.count_copied(parts)?;
+        let mut nodes = 0;
+        scalar.visit(&mut |node| nodes += 1 + node.value().map_or(0, |value| value.size() / 128));
+        self.count_copied(nodes)?;
         Ok(scalar.clone())
     }
 
-    fn count_copied(&mut self, parts: usize) -> Result<()> {
+    fn count_copied(&mut self, nodes: usize) -> Result<()> {
         self.runtime.cancellation.check()?;
-        self.copied_parts += parts;
-        match self.copied_parts <= MAX_COPIED_PARTS {
+        self.copied_nodes += nodes;
+        match self.copied_nodes <= MAX_COPIED_NODES {
             true => Ok(()),
             false => {
                 Err(Fault::TooLarge
@@ -259,7 +263,7 @@ fn invalid(code: &'static str, message: impl Into<String>) -> Error {
 }
 
 /// Fails for the first of these clauses that is present.
-fn reject<const N: usize>(clauses: [(bool, &str); N]) -> Result<()> {
+fn reject_clauses<const N: usize>(clauses: [(bool, &str); N]) -> Result<()> {
     clauses
         .into_iter()
         .find(|(is_present, _)| *is_present)

@@ -10,7 +10,7 @@ use crate::Result;
 
 const SCHEMAS: [&str; 2] = ["public", "information_schema"];
 
-/// In lower case, unless it is quoted.
+/// Folds an unquoted identifier to lower case.
 pub(super) fn normalized(name: &Ident) -> String {
     match name.quote_style {
         Some(_) => name.value.clone(),
@@ -22,8 +22,7 @@ pub(super) fn parts(name: &ObjectName) -> Vec<Ident> {
     name.0.iter().filter_map(|part| part.as_ident().cloned()).collect()
 }
 
-/// A name without its schema.
-pub(super) fn last(name: &ObjectName) -> String {
+pub(super) fn unqualified(name: &ObjectName) -> String {
     parts(name).last().map(normalized).unwrap_or_default()
 }
 
@@ -91,7 +90,7 @@ pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
 }
 
 /// What PostgreSQL calls a result column without an alias.
-pub(super) fn of_column(expression: &Expr) -> String {
+pub(super) fn column_name(expression: &Expr) -> String {
     strong_name(expression)
         .or_else(|| weak_name(expression))
         .unwrap_or_else(|| "?column?".to_owned())
@@ -108,7 +107,7 @@ fn strong_name(expression: &Expr) -> Option<String> {
             });
             return strong_name(field.unwrap_or(root));
         }
-        Expr::Function(function) => return Some(last(&function.name)),
+        Expr::Function(function) => return Some(unqualified(&function.name)),
         Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::Collate { expr: inner, .. } => {
             return strong_name(inner);
         }
@@ -150,7 +149,7 @@ fn weak_name(expression: &Expr) -> Option<String> {
 fn first_column(body: &SetExpr) -> Option<String> {
     match body {
         SetExpr::Select(select) => match select.projection.first()? {
-            SelectItem::UnnamedExpr(expression) => Some(of_column(expression)),
+            SelectItem::UnnamedExpr(expression) => Some(column_name(expression)),
             SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
             _ => None,
         },

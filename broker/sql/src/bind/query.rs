@@ -5,22 +5,22 @@ use datafusion::sql::sqlparser::ast::{self, Cte, Expr, LimitClause, OrderByKind,
 use values::Type;
 
 use super::coerce::{common_type, or_text};
-use super::from::rename;
+use super::from::apply_column_aliases;
 use super::names::normalized;
-use super::scope::{Named, Scope};
+use super::scope::{NamedColumn, Scope};
 use super::select::distinct;
-use super::{Binder, MAX_COLUMNS, invalid, reject, unsupported};
+use super::{Binder, MAX_COLUMNS, invalid, reject_clauses, unsupported};
 use crate::tree::{AggregateCall, Column, Kind, Op, Reducer, Relation, Scalar, is_native};
 use crate::{Fault, Result};
 
 /// A bound query. Its columns are expressions over the relation, and may be unknown literals.
 pub(super) struct Output {
     pub(super) relation: Relation,
-    pub(super) columns: Vec<Named>,
+    pub(super) columns: Vec<NamedColumn>,
 }
 
-/// A `WITH` query. Each use is a copy.
-pub(super) struct CommonTable {
+/// A common table expression (`WITH` query). It is inlined at each use.
+pub(super) struct BoundCte {
     name: String,
     relation: Relation,
     columns: Vec<String>,
@@ -29,10 +29,13 @@ pub(super) struct CommonTable {
 
 impl Output {
     fn new(relation: Relation, names: Vec<String>) -> Self {
-        let columns = names.into_iter().zip(&relation.columns).map(|(name, column)| Named {
-            name,
-            value: column.read(),
-        });
+        let columns = names
+            .into_iter()
+            .zip(&relation.columns)
+            .map(|(name, column)| NamedColumn {
+                name,
+                value: column.read(),
+            });
         Output {
             columns: columns.collect(),
             relation,
@@ -47,21 +50,21 @@ impl Output {
 impl Binder<'_> {
     /// A query as a relation with exactly its result columns, and their names.
     pub(super) fn subquery(&mut self, query: &ast::Query) -> Result<(Relation, Vec<String>)> {
-        let uses: Vec<_> = self.common_tables.iter().map(|table| table.uses).collect();
-        let (relation, names) = self.query(query).and_then(|output| self.with_own_types(output))?;
+        let uses: Vec<_> = self.ctes.iter().map(|table| table.uses).collect();
+        let (relation, names) = self.query(query).and_then(|output| self.project_output(output))?;
         let is_volatile = self
-            .common_tables
+            .ctes
             .iter()
             .zip(uses)
             .any(|(table, uses)| table.uses > uses && table.relation.is_volatile());
-        reject([(
+        reject_clauses([(
             is_volatile && !relation.outer_columns().is_empty(),
             "using a volatile WITH query in a correlated subquery",
         )])?;
         Ok((relation, names))
     }
 
-    fn with_own_types(&mut self, output: Output) -> Result<(Relation, Vec<String>)> {
+    fn project_output(&mut self, output: Output) -> Result<(Relation, Vec<String>)> {
         let (names, types) = (
             output.names(),
             output
@@ -70,10 +73,10 @@ impl Binder<'_> {
                 .map(|column| or_text(column.value.of))
                 .collect::<Vec<_>>(),
         );
-        Ok((self.with_types(output, &types)?, names))
+        Ok((self.project_as(output, &types)?, names))
     }
 
-    fn with_types(&mut self, output: Output, types: &[Type]) -> Result<Relation> {
+    fn project_as(&mut self, output: Output, types: &[Type]) -> Result<Relation> {
         let converted = output
             .columns
             .into_iter()
@@ -90,27 +93,27 @@ impl Binder<'_> {
     fn query(&mut self, query: &ast::Query) -> Result<Output> {
         // `FOR UPDATE` and `FOR SHARE` lock nothing, because no SQL statement writes.
         let has_others = query.for_clause.is_some() || query.settings.is_some() || query.format_clause.is_some();
-        reject([(has_others || !query.pipe_operators.is_empty(), "this clause of a query")])?;
-        let visible = self.common_tables.len();
+        reject_clauses([(has_others || !query.pipe_operators.is_empty(), "this clause of a query")])?;
+        let visible = self.ctes.len();
         for table in query.with.iter().flat_map(|with| &with.cte_tables) {
             let name = normalized(&table.alias.name);
-            if self.common_tables[visible..].iter().any(|earlier| earlier.name == name) {
+            if self.ctes[visible..].iter().any(|earlier| earlier.name == name) {
                 return Err(invalid(
                     "42712",
                     format!("WITH query name \"{name}\" specified more than once"),
                 ));
             }
-            let outer = self.later_tables.len();
+            let outer = self.pending_ctes.len();
             let later = query
                 .with
                 .iter()
                 .filter(|with| with.recursive)
-                .flat_map(|with| &with.cte_tables[self.common_tables.len() - visible..]);
-            self.later_tables
+                .flat_map(|with| &with.cte_tables[self.ctes.len() - visible..]);
+            self.pending_ctes
                 .extend(later.map(|it| (normalized(&it.alias.name), visible)));
-            let table = self.common_table(table, query.with.as_ref().is_some_and(|with| with.recursive))?;
-            self.later_tables.truncate(outer);
-            self.common_tables.push(table);
+            let table = self.bind_cte(table, query.with.as_ref().is_some_and(|with| with.recursive))?;
+            self.pending_ctes.truncate(outer);
+            self.ctes.push(table);
         }
         let order = match query.order_by.as_ref().map(|order| &order.kind) {
             Some(OrderByKind::Expressions(keys)) => &keys[..],
@@ -121,7 +124,7 @@ impl Binder<'_> {
             SetExpr::Select(select) => self.select(select, order)?,
             body if order.is_empty() => self.body(body)?,
             body => {
-                let (relation, names) = self.body(body).and_then(|output| self.with_own_types(output))?;
+                let (relation, names) = self.body(body).and_then(|output| self.project_output(output))?;
                 let Output { relation, columns } = Output::new(relation, names);
                 let mut scope = Scope {
                     columns: columns.clone(),
@@ -137,7 +140,7 @@ impl Binder<'_> {
             }
         };
         output.relation = self.limit(output.relation, query)?;
-        self.common_tables.truncate(visible);
+        self.ctes.truncate(visible);
         Ok(output)
     }
 
@@ -228,33 +231,33 @@ impl Binder<'_> {
     }
 
     pub(super) fn columns(&mut self, types: &[Type]) -> Vec<Column> {
-        types.iter().map(|of| self.column(*of)).collect()
+        types.iter().map(|of| self.new_column(*of)).collect()
     }
 
     fn set_operation(&mut self, op: SetOperator, is_all: bool, left: Output, right: Output) -> Result<Output> {
         let (names, types) = (left.names(), self.matching_types(op, &left, &right)?);
         if op != SetOperator::Union || !is_all {
-            types.iter().try_for_each(|of| self.require_order(*of))?;
+            types.iter().try_for_each(|of| self.require_sortable(*of))?;
         }
         let (left, right, columns) = (
-            self.with_types(left, &types)?,
-            self.with_types(right, &types)?,
+            self.project_as(left, &types)?,
+            self.project_as(right, &types)?,
             self.columns(&types),
         );
         for (at, column) in columns.iter().enumerate() {
             let fields = self.common_fields(&[left.columns[at].read(), right.columns[at].read()]);
-            self.records.extend(fields.map(|fields| (column.id, fields)));
+            self.record_fields.extend(fields.map(|fields| (column.id, fields)));
         }
         if op == SetOperator::Union {
             let union = Relation::new(Op::Union, [left, right], Vec::new(), columns);
             return Ok(Output::new(if is_all { union } else { distinct(union) }, names));
         }
         // Counts how often each row occurs on each side.
-        let is_left = self.column(Type::Bool);
+        let is_left = self.new_column(Type::Bool);
         let sides = [(left, true), (right, false)]
-            .map(|(side, is_left)| side.extend([self.column_for(Scalar::truth(is_left))]));
+            .map(|(side, is_left)| side.extend([self.column_for(Scalar::boolean(is_left))]));
         let union = Relation::new(Op::Union, sides, Vec::new(), [&columns[..], &[is_left]].concat());
-        let counts = [is_left.read(), Scalar::test(Kind::Not, [is_left.read()])].map(|filter| {
+        let counts = [is_left.read(), Scalar::predicate(Kind::Not, [is_left.read()])].map(|filter| {
             let call = AggregateCall {
                 reducer: Reducer::Native(count_udaf()),
                 is_distinct: false,
@@ -263,7 +266,7 @@ impl Binder<'_> {
             self.column_for(Scalar::new(
                 Type::Int8,
                 Kind::Aggregate(call),
-                [Scalar::truth(true), filter],
+                [Scalar::boolean(true), filter],
             ))
         });
         let [in_left, in_right] = [counts[0].0.read(), counts[1].0.read()];
@@ -296,7 +299,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    fn common_table(&mut self, table: &Cte, may_recurse: bool) -> Result<CommonTable> {
+    fn bind_cte(&mut self, table: &Cte, may_recurse: bool) -> Result<BoundCte> {
         let (query, name) = (&table.query, normalized(&table.alias.name));
         let is_plain =
             query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
@@ -309,8 +312,8 @@ impl Binder<'_> {
             } if may_recurse && is_plain => self.recursive_union(table, is_all(*set_quantifier)?, left, right)?,
             _ => self.subquery(query)?,
         };
-        rename(&mut columns, Some(&table.alias))?;
-        Ok(CommonTable {
+        apply_column_aliases(&mut columns, Some(&table.alias))?;
+        Ok(BoundCte {
             name,
             relation,
             columns,
@@ -333,21 +336,21 @@ impl Binder<'_> {
                 .map(|column| or_text(column.value.of))
                 .collect::<Vec<_>>(),
         );
-        rename(&mut names, Some(&table.alias))?;
-        let (id, name) = (self.column(Type::Record).id, normalized(&table.alias.name));
+        apply_column_aliases(&mut names, Some(&table.alias))?;
+        let (id, name) = (self.new_column(Type::Record).id, normalized(&table.alias.name));
         let relation = Relation::new(Op::WorkTable(id), [], Vec::new(), self.columns(&types));
-        self.common_tables.push(CommonTable {
+        self.ctes.push(BoundCte {
             name,
             relation,
             columns: names.clone(),
             uses: 0,
         });
         let step = self.body(step)?;
-        let uses = self.common_tables.pop().map_or(0, |table| table.uses);
+        let uses = self.ctes.pop().map_or(0, |table| table.uses);
         if uses == 0 {
             return self
                 .set_operation(SetOperator::Union, is_all, seed, step)
-                .and_then(|output| self.with_own_types(output));
+                .and_then(|output| self.project_output(output));
         }
         if uses > 1
             || !step
@@ -376,11 +379,11 @@ impl Binder<'_> {
         }
         let is_identity =
             |of: &Type| values::is_ordered(*of) && (is_native(*of) || of.element().is_some_and(values::is_canonical));
-        reject([(
+        reject_clauses([(
             !is_all && !types.iter().all(is_identity),
             "a recursive UNION without ALL for these types",
         )])?;
-        let inputs = [self.with_types(seed, &types)?, self.with_types(step, &types)?];
+        let inputs = [self.project_as(seed, &types)?, self.project_as(step, &types)?];
         Ok((
             Relation::new(
                 Op::Recursive {
@@ -395,22 +398,22 @@ impl Binder<'_> {
         ))
     }
 
-    /// One use of the `WITH` query with this name, if there is one.
-    pub(super) fn use_common_table(&mut self, name: &str) -> Result<Option<(Relation, Vec<String>)>> {
-        let is_defined = |since: usize| self.common_tables[since..].iter().any(|table| table.name == name);
+    /// Returns a copy of the `WITH` query called `name`, if there is one, and counts the use.
+    pub(super) fn inline_cte(&mut self, name: &str) -> Result<Option<(Relation, Vec<String>)>> {
+        let is_defined = |since: usize| self.ctes[since..].iter().any(|table| table.name == name);
         let is_later = self
-            .later_tables
+            .pending_ctes
             .iter()
             .any(|(later, since)| later == name && !is_defined(*since));
-        reject([(
+        reject_clauses([(
             is_later,
             "using a WITH query before its definition, except in its own UNION,",
         )])?;
-        let Some(table) = self.common_tables.iter_mut().rev().find(|table| table.name == name) else {
+        let Some(table) = self.ctes.iter_mut().rev().find(|table| table.name == name) else {
             return Ok(None);
         };
         table.uses += 1;
-        reject([(
+        reject_clauses([(
             table.uses > 1 && table.relation.is_volatile(),
             "using a WITH query with a volatile function twice",
         )])?;
@@ -429,9 +432,9 @@ fn is_all(quantifier: SetQuantifier) -> Result<bool> {
     }
 }
 
-/// Gives both sides of `UNION BY NAME` the same columns. Those that a side lacks are NULL.
-fn align_by_name(left: &mut Vec<Named>, right: &mut Vec<Named>) -> Result<()> {
-    let null = |like: &Named| Named {
+/// Gives both sides of `UNION BY NAME` the same columns, filling missing columns with NULL.
+fn align_by_name(left: &mut Vec<NamedColumn>, right: &mut Vec<NamedColumn>) -> Result<()> {
+    let null = |like: &NamedColumn| NamedColumn {
         name: like.name.clone(),
         value: Scalar::null(Type::Unknown),
     };

@@ -1,6 +1,6 @@
-//! Finds the column that a name means.
+//! Resolves column and table names.
 //!
-//! Fields can be called `userId` or `address.zip`. If no column has a name as SQL reads it, they are found without quotes.
+//! JSON field names such as `userId` or `address.zip` need no quotes, unless another column matches by SQL's rules.
 
 use datafusion::sql::sqlparser::ast::{Ident, Query, WindowSpec};
 use values::Type;
@@ -10,48 +10,47 @@ use super::{Binder, invalid};
 use crate::tree::{Kind, Mode, Scalar};
 use crate::{Fault, Result};
 
-/// Of a table, a column, and fields of nested structs.
+/// The maximum number of parts in a dotted name: table, column and nested struct fields.
 const MAX_PATH_LENGTH: usize = 16;
 
-/// A column as a query sees it.
 #[derive(Debug, Clone)]
-pub(super) struct Named {
+pub(super) struct NamedColumn {
     pub(super) name: String,
     pub(super) value: Scalar,
 }
 
 /// A table, subquery or function in `FROM`.
 #[derive(Debug, Clone)]
-pub(super) struct Range {
+pub(super) struct RangeEntry {
     pub(super) name: String,
-    pub(super) columns: Vec<Named>,
+    pub(super) columns: Vec<NamedColumn>,
     /// NULL in the rows that an outer join adds.
     pub(super) is_present: Scalar,
-    /// A function without OUT parameters: its name means its value, not a record.
+    /// Set for a function without OUT parameters, whose name refers to its value rather than to a record.
     pub(super) is_scalar: bool,
 }
 
 /// The names that one `FROM` provides.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Scope {
-    pub(super) ranges: Vec<Range>,
-    /// What `*` and unqualified names mean.
-    pub(super) columns: Vec<Named>,
-    /// Tried only if no column has the name.
-    pub(super) fallbacks: Vec<Named>,
+    pub(super) ranges: Vec<RangeEntry>,
+    /// The columns that `*` and unqualified names resolve to.
+    pub(super) columns: Vec<NamedColumn>,
+    /// Names that are tried only if no column matches.
+    pub(super) fallbacks: Vec<NamedColumn>,
     /// The subqueries bound so far, and how many `WITH` queries they could see.
     pub(super) subqueries: Vec<(Query, Mode, Scalar)>,
-    pub(super) common_tables: usize,
-    /// From the `WINDOW` clause.
+    pub(super) cte_count: usize,
+    /// The named windows of the `WINDOW` clause.
     pub(super) windows: Vec<(String, WindowSpec)>,
 }
 
 impl Scope {
-    pub(super) fn of(name: String, columns: Vec<Named>) -> Self {
-        let range = Range {
+    pub(super) fn for_table(name: String, columns: Vec<NamedColumn>) -> Self {
+        let range = RangeEntry {
             name,
             columns: columns.clone(),
-            is_present: Scalar::truth(true),
+            is_present: Scalar::boolean(true),
             is_scalar: false,
         };
         Scope {
@@ -61,12 +60,12 @@ impl Scope {
         }
     }
 
-    fn range(&self, path: &[Ident]) -> Option<&Range> {
+    fn range(&self, path: &[Ident]) -> Option<&RangeEntry> {
         let name = table_name(path).name;
         self.ranges.iter().find(|range| range.name == name)
     }
 
-    fn column(&self, path: &[Ident], is_exact: bool) -> Result<Option<&Named>> {
+    fn column(&self, path: &[Ident], is_exact: bool) -> Result<Option<&NamedColumn>> {
         let qualified = (1..path.len())
             .rev()
             .find_map(|at| Some((self.range(&path[..at])?, &path[at..])));
@@ -79,9 +78,9 @@ impl Scope {
     }
 }
 
-pub(super) fn find<'c>(columns: &'c [Named], path: &[Ident], is_exact: bool) -> Result<Option<&'c Named>> {
-    let by_rule = path.iter().map(normalized).collect::<Vec<_>>().join(".");
-    let mut found: Vec<_> = columns.iter().filter(|column| column.name == by_rule).collect();
+pub(super) fn find<'c>(columns: &'c [NamedColumn], path: &[Ident], is_exact: bool) -> Result<Option<&'c NamedColumn>> {
+    let folded = path.iter().map(normalized).collect::<Vec<_>>().join(".");
+    let mut found: Vec<_> = columns.iter().filter(|column| column.name == folded).collect();
     if found.is_empty() && !is_exact && path.iter().all(|part| part.quote_style.is_none()) {
         let written = path
             .iter()
@@ -99,7 +98,7 @@ pub(super) fn find<'c>(columns: &'c [Named], path: &[Ident], is_exact: bool) -> 
     }
     match found[..] {
         [first, ..] if found.iter().any(|other| other.value != first.value) => {
-            Err(invalid("42702", format!("column reference \"{by_rule}\" is ambiguous")))
+            Err(invalid("42702", format!("column reference \"{folded}\" is ambiguous")))
         }
         _ => Ok(found.first().copied()),
     }
@@ -107,31 +106,31 @@ pub(super) fn find<'c>(columns: &'c [Named], path: &[Ident], is_exact: bool) -> 
 
 impl Binder<'_> {
     pub(super) fn in_scope<T>(&mut self, scope: &mut Scope, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        (scope.subqueries, scope.common_tables) = (Vec::new(), self.common_tables.len());
+        (scope.subqueries, scope.cte_count) = (Vec::new(), self.ctes.len());
         self.scopes.push(std::mem::take(scope));
         let result = work(self);
         *scope = self.scopes.pop().expect("scopes are balanced");
         result
     }
 
-    /// Whether a name means a column or a table by SQL's rule for case.
-    pub(super) fn is_exact(&self, name: &Ident) -> bool {
+    /// Whether `name` matches a column or table under SQL's case-folding rules.
+    pub(super) fn has_exact_match(&self, name: &Ident) -> bool {
         let path = std::slice::from_ref(name);
         self.scopes
             .iter()
             .any(|scope| scope.range(path).is_some() || !matches!(scope.column(path, true), Ok(None)))
     }
 
-    pub(super) fn find_column(&self, path: &[Ident]) -> Result<Option<Named>> {
+    pub(super) fn find_column(&self, path: &[Ident]) -> Result<Option<NamedColumn>> {
         for is_exact in [true, false] {
-            if !is_exact && matches!(path, [name] if self.is_exact(name)) {
+            if !is_exact && matches!(path, [name] if self.has_exact_match(name)) {
                 break;
             }
             for scope in self.scopes.iter().rev() {
                 if let Some(column) = scope.column(path, is_exact)? {
                     return Ok(Some(column.clone()));
                 }
-                // An inner table hides an outer one with its name.
+                // An inner table shadows an outer table of the same name.
                 if path.len() > 1 && scope.range(&path[..path.len() - 1]).is_some() {
                     break;
                 }
@@ -140,8 +139,8 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// A column, else a table's whole row, else a fallback.
-    pub(super) fn reference(&mut self, path: &[Ident]) -> Result<Scalar> {
+    /// Resolves a name to a column, a table's whole row or a fallback name, in that order.
+    pub(super) fn resolve_name(&mut self, path: &[Ident]) -> Result<Scalar> {
         if let Some(column) = self.find_column(path)? {
             return Ok(column.value);
         }
@@ -150,7 +149,7 @@ impl Binder<'_> {
         }
         let (table, name) = path.split_at(path.len() - 1);
         let range = self.range(table).ok().filter(|_| !table.is_empty());
-        let is_meant = |it: &&Named| {
+        let is_candidate = |it: &&NamedColumn| {
             table.is_empty() || range.is_some_and(|range| range.is_scalar && range.columns[0].value == it.value)
         };
         let fallbacks: Vec<_> = self
@@ -158,7 +157,7 @@ impl Binder<'_> {
             .last()
             .iter()
             .flat_map(|scope| &scope.fallbacks)
-            .filter(is_meant)
+            .filter(is_candidate)
             .cloned()
             .collect();
         if let Some(fallback) = find(&fallbacks, name, false)? {
@@ -167,7 +166,7 @@ impl Binder<'_> {
         if self.has_structs
             && !table.is_empty()
             && path.len() <= MAX_PATH_LENGTH
-            && let Ok(record) = self.reference(table)
+            && let Ok(record) = self.resolve_name(table)
         {
             return self.field(record, &normalized(&name[0]));
         }
@@ -176,7 +175,7 @@ impl Binder<'_> {
         Err(Fault::NoColumn.because(format!("column \"{name}\" does not exist. {advice}")))
     }
 
-    pub(super) fn range(&self, path: &[Ident]) -> Result<&Range> {
+    pub(super) fn range(&self, path: &[Ident]) -> Result<&RangeEntry> {
         let missing = || {
             Fault::NoTopic.because(format!(
                 "missing FROM-clause entry for table \"{}\"",

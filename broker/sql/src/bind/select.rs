@@ -11,22 +11,22 @@ use values::{Type, Value};
 use super::aggregate::direction;
 use super::names::{self, normalized};
 use super::query::Output;
-use super::scope::{Named, Scope, find};
+use super::scope::{NamedColumn, Scope, find};
 use super::window::Over;
-use super::{Binder, MAX_COLUMNS, invalid, reject, unsupported};
+use super::{Binder, MAX_COLUMNS, invalid, reject_clauses, unsupported};
 use crate::tree::{Comparison, Direction, Kind, Op, Relation, Scalar};
 use crate::{Fault, Result};
 
 /// The expressions that are computed after `WHERE`.
-struct Computed {
-    outputs: Vec<Named>,
+struct SelectExprs {
+    outputs: Vec<NamedColumn>,
     sort_keys: Vec<Scalar>,
     distinct_on: Vec<Scalar>,
     having: Scalar,
     qualify: Scalar,
 }
 
-impl Computed {
+impl SelectExprs {
     fn all(&mut self) -> Vec<&mut Scalar> {
         let outputs = self.outputs.iter_mut().map(|output| &mut output.value);
         outputs
@@ -42,7 +42,7 @@ impl Binder<'_> {
         if select.into.is_some() {
             return Err(Fault::ReadOnly.because("cannot execute SELECT INTO: SQL is read-only"));
         }
-        reject([
+        reject_clauses([
             (select.top.is_some(), "TOP"),
             (
                 select.exclude.is_some() || select.value_table_mode.is_some() || select.select_modifiers.is_some(),
@@ -58,7 +58,7 @@ impl Binder<'_> {
         ])?;
         let (input, mut scope) = self.from(&select.from)?;
         self.in_scope(&mut scope, |this| {
-            let input = this.selection(input, select.selection.as_ref())?;
+            let input = this.where_clause(input, select.selection.as_ref())?;
             this.after_where(input, select, order)
         })
     }
@@ -70,8 +70,8 @@ impl Binder<'_> {
     fn after_where(&mut self, mut relation: Relation, select: &Select, order: &[OrderByExpr]) -> Result<Output> {
         for NamedWindowDefinition(name, definition) in &select.named_window {
             let spec = match definition {
-                NamedWindowExpr::WindowSpec(spec) => self.inherit(spec)?,
-                NamedWindowExpr::NamedWindow(base) => self.inherit(&WindowSpec {
+                NamedWindowExpr::WindowSpec(spec) => self.inherit_window(spec)?,
+                NamedWindowExpr::NamedWindow(base) => self.inherit_window(&WindowSpec {
                     window_name: Some(base.clone()),
                     partition_by: Vec::new(),
                     order_by: Vec::new(),
@@ -80,11 +80,11 @@ impl Binder<'_> {
             };
             self.scope().windows.push((normalized(name), spec));
         }
-        let mut outputs = self.outputs(&select.projection)?;
+        let mut outputs = self.select_list(&select.projection)?;
         let is_distinct = select.distinct == Some(Distinct::Distinct);
         if is_distinct {
             for output in &mut outputs {
-                output.value = self.key(output.value.clone())?;
+                output.value = self.sortable_key(output.value.clone())?;
             }
         }
         self.scope().fallbacks.extend(outputs.iter().cloned());
@@ -95,7 +95,7 @@ impl Binder<'_> {
         } else {
             Vec::new()
         };
-        let hides = |output: &&Named| {
+        let hides = |output: &&NamedColumn| {
             output.value.contains(Kind::is_aggregate)
                 && inputs
                     .iter()
@@ -115,7 +115,7 @@ impl Binder<'_> {
         };
         let on = on.iter().map(|key| {
             self.output_or_expression(key, &outputs, "DISTINCT ON")
-                .and_then(|key| self.key(key))
+                .and_then(|key| self.sortable_key(key))
         });
         let distinct_on = on.collect::<Result<Vec<_>>>()?;
         let (having, qualify) = (
@@ -141,7 +141,7 @@ impl Binder<'_> {
                 "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
             ));
         }
-        let mut computed = Computed {
+        let mut computed = SelectExprs {
             outputs,
             sort_keys,
             distinct_on,
@@ -161,8 +161,8 @@ impl Binder<'_> {
         self.finish_select(relation, computed, directions, is_distinct)
     }
 
-    /// Whether it is an output or, in DataFusion's dialect, computed from outputs.
-    fn is_selected(&self, key: &Scalar, outputs: &[Named]) -> bool {
+    /// Whether `key` is in the select list or, in DataFusion's dialect, is computed from it.
+    fn is_selected(&self, key: &Scalar, outputs: &[NamedColumn]) -> bool {
         let is_computed = !(matches!(key.kind, Kind::Column(_))
             || key.kind.is_aggregate()
             || key.kind.is_window()
@@ -176,14 +176,14 @@ impl Binder<'_> {
     fn finish_select(
         &mut self,
         input: Relation,
-        mut computed: Computed,
+        mut computed: SelectExprs,
         order: Vec<Direction>,
         is_distinct: bool,
     ) -> Result<Output> {
         let mut columns: Vec<(_, Scalar)> = Vec::new();
         let (outputs, mut scalars) = (computed.outputs.len(), computed.all());
         scalars.truncate(scalars.len() - 2);
-        // An unknown literal stays one until a UNION or the client gives it a type.
+        // A literal stays untyped until a UNION or the client gives it a type.
         for (at, scalar) in scalars
             .into_iter()
             .enumerate()
@@ -209,7 +209,7 @@ impl Binder<'_> {
             }
             .row_number()?;
             relation = self.apply_windows(relation, &mut [&mut number]);
-            relation = relation.filter(Scalar::test(
+            relation = relation.filter(Scalar::predicate(
                 Kind::Compare(Comparison::Equal),
                 [number, Scalar::constant(Type::Int8, 1)],
             ));
@@ -224,13 +224,13 @@ impl Binder<'_> {
     }
 
     fn condition(&mut self, condition: Option<&Expr>, clause: &str) -> Result<Scalar> {
-        condition.map_or(Ok(Scalar::truth(true)), |it| {
-            self.expression(it).and_then(|it| self.boolean(it, clause))
+        condition.map_or(Ok(Scalar::boolean(true)), |it| {
+            self.expression(it).and_then(|it| self.require_boolean(it, clause))
         })
     }
 
     /// Applies `WHERE`. Its `EXISTS` and `IN` conditions become joins where they can.
-    fn selection(&mut self, mut input: Relation, condition: Option<&Expr>) -> Result<Relation> {
+    fn where_clause(&mut self, mut input: Relation, condition: Option<&Expr>) -> Result<Relation> {
         let (mut pending, mut filters, mut joins) = (Vec::from_iter(condition), Vec::new(), Vec::new());
         while let Some(condition) = pending.pop() {
             match condition {
@@ -243,8 +243,8 @@ impl Binder<'_> {
                 _ => {
                     let bound = self
                         .row_expression(condition, "WHERE")
-                        .and_then(|it| self.boolean(it, "WHERE"))?;
-                    match super::semi_join::of(&bound, &input) {
+                        .and_then(|it| self.require_boolean(it, "WHERE"))?;
+                    match super::semi_join::from_condition(&bound, &input) {
                         Some(join) => joins.push(join),
                         None => filters.push(bound),
                     }
@@ -259,7 +259,7 @@ impl Binder<'_> {
             }))
     }
 
-    fn outputs(&mut self, items: &[SelectItem]) -> Result<Vec<Named>> {
+    fn select_list(&mut self, items: &[SelectItem]) -> Result<Vec<NamedColumn>> {
         let mut outputs = Vec::new();
         for item in items {
             match item {
@@ -269,8 +269,8 @@ impl Binder<'_> {
                         Expr::CompoundIdentifier(path) => self.find_column(path)?,
                         _ => None,
                     };
-                    let name = column.map_or_else(|| names::of_column(expression), |column| column.name);
-                    outputs.push(Named {
+                    let name = column.map_or_else(|| names::column_name(expression), |column| column.name);
+                    outputs.push(NamedColumn {
                         name,
                         value: self.expression(expression)?,
                     });
@@ -289,7 +289,7 @@ impl Binder<'_> {
                         .ok()
                         .flatten()
                         .filter(|field| field.name == alias.value);
-                    outputs.push(Named {
+                    outputs.push(NamedColumn {
                         name: field.map_or_else(|| normalized(alias), |it| it.name),
                         value: self.expression(expr)?,
                     });
@@ -318,20 +318,20 @@ impl Binder<'_> {
     pub(super) fn order_by(
         &mut self,
         keys: &[OrderByExpr],
-        outputs: &[Named],
+        outputs: &[NamedColumn],
     ) -> Result<(Vec<Scalar>, Vec<Direction>)> {
         let bound = |key: &OrderByExpr| {
             let scalar = self.output_or_expression(&key.expr, outputs, "ORDER BY")?;
-            Ok((self.key(scalar)?, direction(key)?))
+            Ok((self.sortable_key(scalar)?, direction(key)?))
         };
         keys.iter().map(bound).collect()
     }
 
     /// An output column by its position or name, or else an expression.
-    pub(super) fn output_or_expression(&mut self, key: &Expr, outputs: &[Named], clause: &str) -> Result<Scalar> {
+    pub(super) fn output_or_expression(&mut self, key: &Expr, outputs: &[NamedColumn], clause: &str) -> Result<Scalar> {
         let output = match key {
             Expr::Nested(inner) => return self.output_or_expression(inner, outputs, clause),
-            Expr::Identifier(name) => find(outputs, std::slice::from_ref(name), self.is_exact(name))?,
+            Expr::Identifier(name) => find(outputs, std::slice::from_ref(name), self.has_exact_match(name))?,
             Expr::Value(literal) if !matches!(literal.value, ast::Value::Placeholder(_) | ast::Value::Boolean(_)) => {
                 let constant = self.expression(key)?;
                 let Some(Value::Int(position)) = constant.value() else {
@@ -360,9 +360,9 @@ pub(super) fn distinct(relation: Relation) -> Relation {
     relation.compute(Op::Aggregate, keys)
 }
 
-fn without_excluded(mut columns: Vec<Named>, options: &WildcardAdditionalOptions) -> Result<Vec<Named>> {
+fn without_excluded(mut columns: Vec<NamedColumn>, options: &WildcardAdditionalOptions) -> Result<Vec<NamedColumn>> {
     let has_others = options.opt_ilike.is_some() || options.opt_replace.is_some() || options.opt_rename.is_some();
-    reject([(has_others || options.opt_except.is_some(), "this option of *")])?;
+    reject_clauses([(has_others || options.opt_except.is_some(), "this option of *")])?;
     let excluded: Vec<Vec<Ident>> = match &options.opt_exclude {
         Some(ExcludeSelectItem::Single(name)) => vec![names::parts(name)],
         Some(ExcludeSelectItem::Multiple(all)) => all.iter().map(names::parts).collect(),

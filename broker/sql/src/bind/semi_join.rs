@@ -4,8 +4,8 @@ use datafusion::logical_expr::JoinType;
 
 use crate::tree::{Column, Comparison, Kind, Mode, Op, Relation, Scalar};
 
-/// The right side, kind and condition of the join that filters `input` as this condition does.
-pub(super) fn of(condition: &Scalar, input: &Relation) -> Option<(Relation, JoinType, Scalar)> {
+/// Rewrites a filter on `input` as a semi or anti join. Returns the join's right side, type and condition.
+pub(super) fn from_condition(condition: &Scalar, input: &Relation) -> Option<(Relation, JoinType, Scalar)> {
     let (kind, mode, subquery, values) = match (&condition.kind, &condition.operands[..]) {
         (Kind::Not, [operand]) => (JoinType::LeftAnti, Mode::Exists, operand, &[][..]),
         (Kind::In(_), [values @ .., array]) => (JoinType::LeftSemi, Mode::Array, array, values),
@@ -20,7 +20,7 @@ pub(super) fn of(condition: &Scalar, input: &Relation) -> Option<(Relation, Join
     if subquery.mode != mode || subquery.is_volatile {
         return None;
     }
-    // Skips projections, and keeps what they compute for the compared columns.
+    // Skip projections, inlining their expressions into the compared columns.
     let (mut relation, mut compared) = (
         &subquery.relation,
         subquery.relation.columns.iter().map(|it| it.read()).collect::<Vec<_>>(),
@@ -41,7 +41,7 @@ pub(super) fn of(condition: &Scalar, input: &Relation) -> Option<(Relation, Join
         values
             .iter()
             .zip(compared)
-            .map(|(value, compared)| Scalar::test(Kind::Compare(Comparison::Equal), [value.clone(), compared])),
+            .map(|(value, compared)| Scalar::predicate(Kind::Compare(Comparison::Equal), [value.clone(), compared])),
     );
     (!is_correlated(&right) && on.iter().any(is_joined)).then(|| (right, kind, Scalar::all(on)))
 }

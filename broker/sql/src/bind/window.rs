@@ -59,7 +59,7 @@ impl Over {
             is_distinct: false,
             order: Vec::new(),
         };
-        self.call(of, call, [arguments, &[Scalar::truth(true)]].concat())
+        self.call(of, call, [arguments, &[Scalar::boolean(true)]].concat())
     }
 
     pub(super) fn row_number(&self) -> Result<Scalar> {
@@ -75,7 +75,7 @@ impl Binder<'_> {
         };
         if is_aggregate(name) && !name.ends_with("t_value") {
             let (of, mut call, operands) = self.aggregate_parts(name, function)?;
-            // In a window, DataFusion's are right for floats too, and do not read a moving frame again for each row.
+            // In a window, DataFusion's `min` and `max` handle floats correctly, and do not rescan sliding frames.
             match (name, of) {
                 ("min", Type::Float4 | Type::Float8) => call.reducer = Reducer::Native(min_max::min_udaf()),
                 ("max", Type::Float4 | Type::Float8) => call.reducer = Reducer::Native(min_max::max_udaf()),
@@ -102,7 +102,7 @@ impl Binder<'_> {
             ("dense_rank", []) => over.function(Type::Int8, rank::dense_rank_udwf(), &[]),
             ("percent_rank", []) => over.function(Type::Float8, rank::percent_rank_udwf(), &[]),
             ("cume_dist", []) => over.function(Type::Float8, cume_dist::cume_dist_udwf(), &[]),
-            ("ntile", [count]) => over.function(Type::Int4, ntile::ntile_udwf(), &[self.position(name, count, 1)?]),
+            ("ntile", [count]) => over.function(Type::Int4, ntile::ntile_udwf(), &[self.constant_int(name, count, 1)?]),
             ("first_value" | "last_value", [value]) => {
                 let function = if name == "first_value" {
                     nth_value::first_value_udwf()
@@ -116,12 +116,12 @@ impl Binder<'_> {
                 let is_from_end = self.is_datafusion() && matches!(position.value(), Some(Value::Int(..0)));
                 let arguments = [
                     self.typed(value.clone())?,
-                    self.position(name, position, if is_from_end { i32::MIN.into() } else { 1 })?,
+                    self.constant_int(name, position, if is_from_end { i32::MIN.into() } else { 1 })?,
                 ];
                 over.function(arguments[0].of, nth_value::nth_value_udwf(), &arguments)
             }
             ("lag" | "lead", [value, rest @ ..]) if rest.len() <= 2 => {
-                let offset = self.position(
+                let offset = self.constant_int(
                     name,
                     rest.first().unwrap_or(&Scalar::constant(Type::Int4, 1)),
                     -i64::from(i32::MAX),
@@ -138,14 +138,14 @@ impl Binder<'_> {
                 let marker = if over.ignores_nulls {
                     value.clone()
                 } else {
-                    Scalar::truth(true)
+                    Scalar::boolean(true)
                 };
                 let shifted = over.function(of, function(), &[value, offset.clone()])?;
                 // DataFusion takes only a constant default.
                 let Some(default) = values.pop() else {
                     return Ok(shifted);
                 };
-                let is_outside = Scalar::test(
+                let is_outside = Scalar::predicate(
                     Kind::IsNull { negated: false },
                     [over.function(marker.of, function(), &[marker, offset])?],
                 );
@@ -158,27 +158,27 @@ impl Binder<'_> {
         }
     }
 
-    fn position(&mut self, function: &str, argument: &Scalar, least: i64) -> Result<Scalar> {
+    fn constant_int(&mut self, function: &str, argument: &Scalar, min: i64) -> Result<Scalar> {
         let is_integer = argument.of.is_integer() || argument.of == Type::Unknown;
         let position = self.convert(argument.clone(), Type::Int4)?;
         match position.value() {
-            Some(Value::Int(number)) if is_integer && *number >= least => Ok(position),
+            Some(Value::Int(number)) if is_integer && *number >= min => Ok(position),
             // A parameter has no value while its statement is described.
             Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Ok(Scalar::constant(Type::Int4, 1)),
-            _ => Err(Fault::Unsupported.because(format!("{function} requires a constant integer of at least {least}"))),
+            _ => Err(Fault::Unsupported.because(format!("{function} requires a constant integer of at least {min}"))),
         }
     }
 
     fn over(&mut self, function: &ast::Function) -> Result<Over> {
         let spec = match &function.over {
             Some(WindowType::NamedWindow(name)) => self.named_window(name)?,
-            Some(WindowType::WindowSpec(spec)) => self.inherit(spec)?,
+            Some(WindowType::WindowSpec(spec)) => self.inherit_window(spec)?,
             None => unreachable!("the call has an OVER clause"),
         };
         let partitions = spec
             .partition_by
             .iter()
-            .map(|key| self.expression(key).and_then(|key| self.key(key)));
+            .map(|key| self.expression(key).and_then(|key| self.sortable_key(key)));
         let mut keys = partitions.collect::<Result<Vec<_>>>()?;
         let (mut sort_keys, order) = self.sort_keys(&spec.order_by)?;
         let frame = match &spec.window_frame {
@@ -204,8 +204,8 @@ impl Binder<'_> {
             .ok_or_else(|| invalid("42704", format!("window \"{name}\" does not exist")))
     }
 
-    /// Completes a window that starts with the name of another.
-    pub(super) fn inherit(&self, spec: &WindowSpec) -> Result<WindowSpec> {
+    /// Merges a window specification with the named window that it extends.
+    pub(super) fn inherit_window(&self, spec: &WindowSpec) -> Result<WindowSpec> {
         let Some(name) = &spec.window_name else {
             return Ok(spec.clone());
         };
@@ -254,14 +254,14 @@ impl Binder<'_> {
             WindowFrameBound::CurrentRow => None,
         });
         match &mut offsets.collect::<Vec<_>>()[..] {
-            // Both offsets need one type.
+            // Both offsets must have the same type.
             [ScalarValue::IntervalMonthDayNano(_), other] | [other, ScalarValue::IntervalMonthDayNano(_)] => {
                 if let ScalarValue::Decimal128(Some(micros), ..) = **other {
                     let nanos = i64::try_from(micros * 1_000).map_err(|_| unsupported("a frame this long"))?;
                     **other = ScalarValue::new_interval_mdn(0, 0, nanos);
                 }
             }
-            // Arrow reads the key from its text.
+            // Pass the `numeric` key as text, which Arrow can parse as a decimal.
             [ScalarValue::Decimal256(..), ..] => keys[0] = self.convert(keys[0].clone(), Type::Text)?,
             _ => {}
         }
@@ -277,7 +277,7 @@ impl Binder<'_> {
 
     fn frame_offset(&mut self, offset: &Expr, units: WindowFrameUnits, keys: &mut [Scalar]) -> Result<ScalarValue> {
         let offset = match offset {
-            // The parser takes every string here for an interval.
+            // The parser treats every string in a frame bound as an interval.
             Expr::Interval(interval) if interval.leading_field.is_none() => self.expression(&interval.value)?,
             _ => self.expression(offset)?,
         };
@@ -315,7 +315,7 @@ impl Binder<'_> {
         let offset = match self.convert(offset, to)?.value() {
             Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Some(ScalarValue::UInt64(Some(0))),
             Some(Value::Int(count)) if !is_range => u64::try_from(*count).ok().map(|it| it.min(1 << 48).into()),
-            Some(Value::Int(distance)) if *distance >= 0 => Some(wide(*distance)),
+            Some(Value::Int(distance)) if *distance >= 0 => Some(widen_offset(*distance)),
             Some(Value::Numeric(distance)) if !distance.to_string().starts_with('-') => {
                 ScalarValue::try_from_string(distance.to_string(), &DataType::Decimal256(75, 38)).ok()
             }
@@ -328,7 +328,7 @@ impl Binder<'_> {
                     .checked_mul(DAY_MICROS)
                     .and_then(|days| days.checked_add(it.micros));
                 match (it.months, micros.filter(|micros| *micros >= 0)) {
-                    (0, micros) => micros.map(wide),
+                    (0, micros) => micros.map(widen_offset),
                     (months @ 1..=12_000, micros) => micros
                         .and_then(|it| it.checked_mul(1_000))
                         .map(|it| ScalarValue::new_interval_mdn(months, 0, it)),
@@ -345,7 +345,7 @@ impl Binder<'_> {
     }
 }
 
-/// An offset that cannot overflow when it is added to a key.
-fn wide(offset: i64) -> ScalarValue {
+/// Converts an offset to 128 bits, so that adding it to a key cannot overflow.
+fn widen_offset(offset: i64) -> ScalarValue {
     ScalarValue::Decimal128(Some(offset.into()), 38, 0)
 }

@@ -5,15 +5,15 @@ use std::sync::LazyLock;
 
 use values::{Type, Value};
 
-const TEXT: &str = include_str!("builtin.txt");
-const KEYWORDS: &str = "keywords ";
+const BUILTIN_TXT: &str = include_str!("builtin.txt");
+const KEYWORDS_PREFIX: &str = "keywords ";
 
-pub(super) static LAYOUTS: LazyLock<Vec<Layout>> = LazyLock::new(|| {
-    let mut layouts = Vec::<Layout>::new();
-    for line in TEXT.lines().filter(|line| !line.starts_with(KEYWORDS)) {
+pub(super) static TABLE_DEFS: LazyLock<Vec<TableDef>> = LazyLock::new(|| {
+    let mut layouts = Vec::<TableDef>::new();
+    for line in BUILTIN_TXT.lines().filter(|line| !line.starts_with(KEYWORDS_PREFIX)) {
         match (line.strip_prefix('|'), layouts.last_mut()) {
             (Some(cells), Some(layout)) => layout.rows.push(layout.parse_row(cells)),
-            _ => layouts.push(Layout::parse(line).expect("a table in builtin.txt")),
+            _ => layouts.push(TableDef::parse(line).expect("a table in builtin.txt")),
         }
     }
     layouts
@@ -23,8 +23,8 @@ pub(super) static LAYOUTS: LazyLock<Vec<Layout>> = LazyLock::new(|| {
 pub(super) static TYPES: LazyLock<HashMap<i64, &Row>> =
     LazyLock::new(|| fixed_rows("pg_type").iter().map(|row| (row.oid(), row)).collect());
 
-/// A catalog table.
-pub(super) struct Layout {
+/// The definition and fixed rows of a catalog table.
+pub(super) struct TableDef {
     pub(super) schema: &'static str,
     pub(super) name: &'static str,
     pub(super) oid: i64,
@@ -53,18 +53,20 @@ macro_rules! row {
 pub(super) use row;
 
 pub(super) fn fixed_rows(table: &str) -> &'static [Row] {
-    let layout = LAYOUTS.iter().find(|layout| layout.name == table);
+    let layout = TABLE_DEFS.iter().find(|layout| layout.name == table);
     &layout.expect("a table in builtin.txt").rows
 }
 
 /// Each keyword, its category, and whether it can be a column label without `AS`.
 pub(super) fn keywords() -> impl Iterator<Item = (&'static str, &'static str, bool)> {
-    let entries = TEXT.lines().filter_map(|line| line.strip_prefix(KEYWORDS));
+    let entries = BUILTIN_TXT
+        .lines()
+        .filter_map(|line| line.strip_prefix(KEYWORDS_PREFIX));
     let entries = entries.flat_map(|line| line.split(' ').filter_map(|entry| entry.split_once(':')));
     entries.map(|(word, code)| (word, code.trim_end_matches('!'), !code.ends_with('!')))
 }
 
-impl Layout {
+impl TableDef {
     fn parse(line: &'static str) -> Option<Self> {
         let column = |word: &str| {
             let (name, of) = word.split_once(':')?;
@@ -75,7 +77,7 @@ impl Layout {
             })
         };
         let mut words = line.split(' ');
-        Some(Layout {
+        Some(TableDef {
             schema: words.next()?,
             name: words.next()?,
             oid: words.next()?.parse().ok()?,

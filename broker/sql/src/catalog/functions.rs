@@ -1,4 +1,4 @@
-//! Functions on the session and the catalogs.
+//! Session and catalog information functions.
 
 use std::any::Any;
 use std::sync::LazyLock;
@@ -11,11 +11,11 @@ use values::{Call, Error, Function, Objects, Result, Value};
 use super::builtin::{Row, TYPES, fixed_rows, keywords};
 use super::objects::{format_type, procedure, type_name};
 use super::tables::UTF8;
-use super::{Catalog, Content, PG_CATALOG, PUBLIC, privileges};
+use super::{Catalog, ClassKind, PG_CATALOG, PUBLIC, privileges};
 use crate::settings::{Change, VERSION};
 
 #[rustfmt::skip]
-static SESSION: &[Function] = &[
+static SESSION_FUNCTIONS: &[Function] = &[
     Function::new("version", &[], Text, |_, _| Ok(format!("PostgreSQL {VERSION} (Weir {})", env!("CARGO_PKG_VERSION")).into())),
     Function::new("current_user", &[], Name, user),
     Function::new("current_role", &[], Name, user),
@@ -29,22 +29,22 @@ static SESSION: &[Function] = &[
     Function::new("current_setting", &[Text, Bool], Text, current_setting),
     Function::new("set_config", &[Text, Text, Bool], Text, set_config).accepts_null().volatile(),
     Function::new("statement_timestamp", &[], TimestampTz, |_, call| Ok(catalog(call).started.into())),
-    Function::new("pg_backend_pid", &[], Int4, |_, call| Ok(catalog(call).settings.session.into())),
+    Function::new("pg_backend_pid", &[], Int4, |_, call| Ok(catalog(call).settings.backend_pid.into())),
     Function::new("pg_client_encoding", &[], Name, |_, call| current_setting(&["client_encoding".into()], call)),
     Function::new("getdatabaseencoding", &[], Name, |_, _| Ok("UTF8".into())),
     Function::new("pg_is_in_recovery", &[], Bool, |_, _| Ok(false.into())),
     Function::new("pg_my_temp_schema", &[], Oid, |_, _| Ok(0.into())),
     Function::new("pg_is_other_temp_schema", &[Oid], Bool, |_, _| Ok(false.into())),
-    // No lock can be taken. PostgreSQL returns `void`, which also prints as an empty string.
+    // A no-op: there are no advisory locks. PostgreSQL returns `void`, which also prints as an empty string.
     Function::new("pg_advisory_unlock_all", &[], Text, |_, _| Ok("".into())),
 ];
 
 #[rustfmt::skip]
-static OBJECTS: &[Function] = &[
-    Function::new("to_regclass", &[Text], RegClass, find),
-    Function::new("to_regnamespace", &[Text], RegNamespace, find),
-    Function::new("to_regproc", &[Text], RegProc, find),
-    Function::new("to_regtype", &[Text], RegType, find),
+static CATALOG_FUNCTIONS: &[Function] = &[
+    Function::new("to_regclass", &[Text], RegClass, lookup_oid),
+    Function::new("to_regnamespace", &[Text], RegNamespace, lookup_oid),
+    Function::new("to_regproc", &[Text], RegProc, lookup_oid),
+    Function::new("to_regtype", &[Text], RegType, lookup_oid),
     Function::new("format_type", &[Oid, Int4], Text, |it, _| match it {
         [Value::Int(oid), modifier] => format_type(*oid, (!modifier.is_null()).then(|| modifier.int())).map(Into::into),
         _ => Ok(Value::Null),
@@ -63,9 +63,9 @@ static OBJECTS: &[Function] = &[
         let name = catalog(call).roles().find(|(oid, _)| *oid == it[0].int());
         Ok(name.map_or_else(|| format!("unknown (OID={})", it[0].int()), |(_, name)| name.to_owned()).into())
     }),
-    Function::new("pg_get_function_result", &[Oid], Text, |it, _| Ok(procedure(it[0].int()).and_then(result).into())),
-    Function::new("pg_get_function_arguments", &[Oid], Text, arguments),
-    Function::new("pg_get_function_identity_arguments", &[Oid], Text, arguments),
+    Function::new("pg_get_function_result", &[Oid], Text, |it, _| Ok(procedure(it[0].int()).and_then(function_result).into())),
+    Function::new("pg_get_function_arguments", &[Oid], Text, function_arguments),
+    Function::new("pg_get_function_identity_arguments", &[Oid], Text, function_arguments),
     Function::new("pg_get_serial_sequence", &[Text, Text], Text, |it, call| catalog(call).oid(RegClass, it[0].text()).map(|_| Value::Null)),
     Function::new("pg_get_viewdef", &[Oid], Text, view_definition),
     Function::new("pg_get_viewdef", &[Oid, Bool], Text, view_definition),
@@ -112,7 +112,10 @@ pub(crate) fn functions() -> impl Iterator<Item = &'static Function> {
         }
         all
     });
-    SESSION.iter().chain(OBJECTS).chain(GENERATED.iter())
+    SESSION_FUNCTIONS
+        .iter()
+        .chain(CATALOG_FUNCTIONS)
+        .chain(GENERATED.iter())
 }
 
 pub(super) fn catalog<'c>(call: &Call<'c>) -> &'c Catalog {
@@ -124,7 +127,7 @@ fn user(_: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(catalog(call).settings.user.as_str().into())
 }
 
-/// The schemas of the search path that exist. It always has `public`.
+/// Returns the existing schemas on the search path, which always include `public`.
 fn schemas(with_implicit: bool, call: &Call<'_>) -> Vec<Value> {
     let path = catalog(call).settings.search_path();
     let position = |schema: &str| path.iter().position(|it| it == schema);
@@ -151,14 +154,14 @@ fn set_config(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         value: Some(value.clone()),
         is_local: *is_local == Value::Bool(true),
     };
-    let shown = catalog(call).settings.request(change);
+    let shown = catalog(call).settings.defer(change);
     shown
         .map(Into::into)
         .map_err(|error| Error::new(error.code, error.message))
 }
 
-/// `to_regclass` and its relatives. Only a name that cannot be read is an error.
-fn find(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+/// Implements `to_regclass` and similar functions. An unknown name gives NULL; only a malformed name is an error.
+fn lookup_oid(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     match catalog(call).oid(call.returns, arguments[0].text()) {
         Err(error) if error.code.starts_with("426") => Err(error),
         found => Ok(found.ok().into()),
@@ -169,13 +172,13 @@ fn fixed_row(table: &str, oid: &Value) -> Option<&'static Row> {
     fixed_rows(table).iter().find(|row| row.oid() == oid.int())
 }
 
-fn result(procedure: &Row) -> Option<String> {
+fn function_result(procedure: &Row) -> Option<String> {
     let returns_set = procedure.get("proretset").is_some_and(Value::bool);
     let name = type_name(procedure.get("prorettype")?.int())?;
     Some(if returns_set { format!("SETOF {name}") } else { name })
 }
 
-fn arguments(oid: &[Value], _: &Call<'_>) -> Result<Value> {
+fn function_arguments(oid: &[Value], _: &Call<'_>) -> Result<Value> {
     let list = procedure(oid[0].int()).map(|row| {
         let types = row.text("proargtypes").split(' ');
         let names: Vec<_> = types.filter_map(|oid| type_name(oid.parse().ok()?)).collect();
@@ -188,9 +191,11 @@ fn view_definition(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     match catalog(call)
         .classes()
         .with_oid(arguments[0].int())
-        .map(|class| &class.content)
+        .map(|class| &class.kind)
     {
-        Some(Content::Builtin(layout)) if layout.is_view => Err(Error::unsupported("the definition of a system view")),
+        Some(ClassKind::Builtin(layout)) if layout.is_view => {
+            Err(Error::unsupported("the definition of a system view"))
+        }
         _ => Ok(Value::Null),
     }
 }

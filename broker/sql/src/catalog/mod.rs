@@ -1,6 +1,6 @@
-//! `pg_catalog` and `information_schema`, with PostgreSQL 15's columns, and the functions on them and on the session.
+//! `pg_catalog` and `information_schema` with PostgreSQL 15's columns, and the system information functions.
 //!
-//! Invariant: they show only the topics that the user may describe, and the fields of only those that the user may read.
+//! Invariant: the catalog lists a topic only if the user may describe it, and its fields only if the user may read it.
 //!
 //! Each topic is a table in the schema `public`, without keys, indexes, defaults or comments.
 
@@ -25,7 +25,7 @@ use crate::job::Job;
 use crate::read::{InferredSchema, SchemaCache, columns};
 use crate::settings::Settings;
 use crate::{Result, Source, Topic};
-use builtin::{Attribute, LAYOUTS, Layout, Row};
+use builtin::{Attribute, Row, TABLE_DEFS, TableDef};
 
 pub(crate) use functions::functions;
 
@@ -40,13 +40,13 @@ const USER_OID: i64 = FIRST_OID - 1;
 const DATABASE_OID: i64 = 5;
 /// Longer strings do not fit the type `name`.
 const MAX_NAME_BYTES: usize = 63;
-/// How long to wait for the sample of a topic that the query does not name. One without a leader hides no others.
-const SAMPLE_TIME: Duration = Duration::from_secs(5);
+/// Applies to topics that the query does not name, so that a leaderless topic does not block the listing.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The catalog as one query sees it.
 pub(crate) struct Catalog {
     source: Arc<dyn Source>,
-    shapes: Arc<SchemaCache>,
+    schemas: Arc<SchemaCache>,
     settings: Settings,
     options: values::Options,
     cancellation: Cancellation,
@@ -64,11 +64,11 @@ struct Class {
     oid: i64,
     schema: &'static str,
     name: String,
-    content: Content,
+    kind: ClassKind,
 }
 
-enum Content {
-    Builtin(&'static Layout),
+enum ClassKind {
+    Builtin(&'static TableDef),
     Topic(Topic),
 }
 
@@ -85,7 +85,7 @@ impl Catalog {
         settings.user = job.source.user();
         Arc::new(Catalog {
             source: job.source.clone(),
-            shapes: job.shared.shapes.clone(),
+            schemas: job.shared.schemas.clone(),
             cancellation: job.cancellation.clone(),
             options: settings.options(),
             settings,
@@ -95,10 +95,10 @@ impl Catalog {
         })
     }
 
-    /// The catalog table of this name, for a query with these literals. Only `information_schema` qualifies its names.
+    /// Builds a catalog table for a query with these literals. `name` is qualified only for `information_schema`.
     pub(crate) async fn table(&self, name: &str, literals: &HashSet<String>) -> Result<Option<Table>> {
         let name = name.split_once('.').unwrap_or((PG_CATALOG, name));
-        let Some(layout) = LAYOUTS.iter().find(|layout| (layout.schema, layout.name) == name) else {
+        let Some(layout) = TABLE_DEFS.iter().find(|layout| (layout.schema, layout.name) == name) else {
             return Ok(None);
         };
         let columns = match tables::lists_columns(layout) {
@@ -122,19 +122,19 @@ impl Catalog {
     }
 
     pub(crate) async fn columns(&self, literals: &HashSet<String>) -> Result<&Columns> {
-        self.columns.get_or_try_init(|| self.sample(literals)).await
+        self.columns.get_or_try_init(|| self.sample_columns(literals)).await
     }
 
     /// A topic's OID is a hash of its name, so that it is the same for every query and node.
     fn classes(&self) -> &Classes {
         self.classes.get_or_init(|| {
             let (mut classes, mut topics) = (Classes::default(), self.source.topics());
-            for layout in LAYOUTS.iter() {
+            for layout in TABLE_DEFS.iter() {
                 classes.add(
                     layout.oid,
                     layout.schema,
                     layout.name.to_owned(),
-                    Content::Builtin(layout),
+                    ClassKind::Builtin(layout),
                 );
             }
             topics.sort_by(|one, other| one.name.cmp(&other.name));
@@ -142,7 +142,7 @@ impl Catalog {
                 let mut hasher = DefaultHasher::new();
                 topic.name.hash(&mut hasher);
                 let oid = FIRST_OID + (hasher.finish() >> 34) as i64;
-                classes.add(oid, PUBLIC, topic.name.clone(), Content::Topic(topic));
+                classes.add(oid, PUBLIC, topic.name.clone(), ClassKind::Topic(topic));
             }
             classes
         })
@@ -158,32 +158,32 @@ impl Catalog {
         [(OWNER_OID, OWNER)].into_iter().chain(user)
     }
 
-    /// The columns of each class. Topics that the query names are sampled anew.
-    async fn sample(&self, literals: &HashSet<String>) -> Result<Columns> {
+    /// Returns the columns of each class. Topics that the query names bypass the schema cache.
+    async fn sample_columns(&self, literals: &HashSet<String>) -> Result<Columns> {
         let mut all = Vec::new();
         for class in &self.classes().all {
-            let topic = match &class.content {
-                Content::Topic(topic) => topic,
-                Content::Builtin(layout) => {
+            let topic = match &class.kind {
+                ClassKind::Topic(topic) => topic,
+                ClassKind::Builtin(layout) => {
                     all.push(layout.columns.clone());
                     continue;
                 }
             };
             let is_named = literals.contains(&topic.name) || literals.contains(&class.oid.to_string());
-            let sample = self.shapes.sample(&*self.source, topic);
-            let shape = match self.shapes.recent(topic) {
+            let sample = self.schemas.sample(&*self.source, topic);
+            let schema = match self.schemas.cached(topic) {
                 _ if !self.may_read(class) => Arc::<InferredSchema>::default(),
                 _ if is_named => sample.await?.0,
                 Some(recent) => recent,
-                None => match tokio::time::timeout(SAMPLE_TIME, sample).await {
-                    Ok(Ok((shape, _))) => shape,
+                None => match tokio::time::timeout(SAMPLE_TIMEOUT, sample).await {
+                    Ok(Ok((schema, _))) => schema,
                     Ok(Err(_)) | Err(_) => Arc::default(),
                 },
             };
-            let columns = columns(topic, &shape, &HashSet::new())
+            let columns = columns(topic, &schema, &HashSet::new())
                 .into_iter()
                 .map(|column| Attribute {
-                    of: column.of(),
+                    of: column.sql_type(),
                     name: column.name,
                     is_not_null: false,
                 });
@@ -194,7 +194,7 @@ impl Catalog {
 }
 
 impl Classes {
-    fn add(&mut self, mut oid: i64, schema: &'static str, name: String, content: Content) {
+    fn add(&mut self, mut oid: i64, schema: &'static str, name: String, kind: ClassKind) {
         while self.by_oid.contains_key(&oid) {
             oid += 1;
         }
@@ -204,7 +204,7 @@ impl Classes {
             oid,
             schema,
             name,
-            content,
+            kind,
         });
     }
 
@@ -216,7 +216,7 @@ impl Classes {
         self.by_name.get(&(schema, name.to_owned())).map(|at| &self.all[*at])
     }
 
-    /// Whether its name needs no schema.
+    /// Whether the class can be referenced without its schema.
     fn is_visible(&self, class: &Class) -> bool {
         class.schema == PG_CATALOG || (class.schema == PUBLIC && self.with_name(PG_CATALOG, &class.name).is_none())
     }
@@ -224,12 +224,12 @@ impl Classes {
 
 impl Class {
     fn is_view(&self) -> bool {
-        matches!(self.content, Content::Builtin(layout) if layout.is_view)
+        matches!(self.kind, ClassKind::Builtin(layout) if layout.is_view)
     }
 }
 
 /// A row's values in the order of its table's columns.
-fn cells(layout: &Layout, row: Row) -> Vec<Value> {
+fn cells(layout: &TableDef, row: Row) -> Vec<Value> {
     let mut cells: Vec<_> = layout.columns.iter().map(Attribute::default).collect();
     for (name, value) in row.0 {
         let at = layout.columns.iter().position(|column| column.name == name);

@@ -48,7 +48,7 @@ impl Objects for Catalog {
             Type::RegClass => ("42P01", "relation", self.find_class(name)?.map(|class| class.oid)),
             Type::RegType => ("42704", "type", find_type(name)?),
             Type::RegProc => ("42883", "function", find_procedure(name)?),
-            _ => ("3F000", "schema", namespace_oid(&parts(name)?.join("."))),
+            _ => ("3F000", "schema", namespace_oid(&name_parts(name)?.join("."))),
         };
         found.ok_or_else(|| Error::new(code, format!("{what} \"{name}\" does not exist")))
     }
@@ -79,7 +79,7 @@ impl Objects for Catalog {
 impl Catalog {
     /// As in `FROM`, dots that do not follow a database or schema are part of a topic's name.
     pub(super) fn find_class(&self, name: &str) -> Result<Option<&Class>> {
-        let (parts, classes) = (parts(name)?, self.classes());
+        let (parts, classes) = (name_parts(name)?, self.classes());
         let schema = parts[..parts.len() - 1].iter().take(2).enumerate();
         let mut schema = schema.filter_map(|(at, part)| Some((at, SCHEMAS.into_iter().find(|it| it == part)?)));
         Ok(match schema.next() {
@@ -125,7 +125,7 @@ pub(super) fn format_type(oid: i64, modifier: Option<i64>) -> Result<String> {
 }
 
 /// The parts of a qualified name; at least one.
-fn parts(name: &str) -> Result<Vec<String>> {
+fn name_parts(name: &str) -> Result<Vec<String>> {
     split_names(name, '.').ok_or_else(|| Error::new("42602", "invalid name syntax"))
 }
 
@@ -134,7 +134,7 @@ fn overloads(name: &str) -> impl Iterator<Item = &'static Row> {
 }
 
 fn find_procedure(name: &str) -> Result<Option<i64>> {
-    let plain = parts(name)?.join(".");
+    let plain = name_parts(name)?.join(".");
     let mut found = overloads(plain.strip_prefix("pg_catalog.").unwrap_or(&plain));
     match (found.next(), found.next()) {
         (_, Some(_)) => Err(Error::new("42725", format!("more than one function named \"{name}\""))),
@@ -187,7 +187,7 @@ fn find_type(written: &str) -> Result<Option<i64>> {
     })
 }
 
-/// Also knows the pseudo-types of signatures.
+/// Returns a type's OID, including those of the pseudo-types in function signatures.
 fn type_oid(of: Type) -> u32 {
     match of {
         Type::Any => 2276,

@@ -1,4 +1,4 @@
-//! `has_table_privilege` and its relatives. The user may connect, use schemas and read what the ACLs allow, and nothing else.
+//! `has_table_privilege` and similar functions. The user may only connect, use schemas and read as the ACLs allow.
 
 use values::Type::{Bool, Int2, Name, Oid, RegClass, RegNamespace, Text};
 use values::{Body, Call, Error, Function, Objects, Result, Type, Value};
@@ -6,19 +6,19 @@ use values::{Body, Call, Error, Function, Objects, Result, Type, Value};
 use super::functions::catalog;
 use super::{Catalog, DATABASE_OID};
 
-/// An optional role, an object and the privileges.
+/// The arguments are an optional role, an object and a list of privileges.
 #[rustfmt::skip]
-const ON_OBJECT: &[&[Type]] = &[
+const OBJECT_SIGNATURES: &[&[Type]] = &[
     &[Text, Text], &[Oid, Text], &[Name, Text, Text], &[Name, Oid, Text], &[Oid, Text, Text], &[Oid, Oid, Text],
 ];
-/// The same with a column after the table.
+/// Like [`OBJECT_SIGNATURES`], with a column after the table.
 #[rustfmt::skip]
-const ON_COLUMN: &[&[Type]] = &[
+const COLUMN_SIGNATURES: &[&[Type]] = &[
     &[Text, Text, Text], &[Text, Int2, Text], &[Oid, Text, Text], &[Oid, Int2, Text],
     &[Name, Text, Text, Text], &[Name, Text, Int2, Text], &[Name, Oid, Text, Text], &[Name, Oid, Int2, Text],
     &[Oid, Text, Text, Text], &[Oid, Text, Int2, Text], &[Oid, Oid, Text, Text], &[Oid, Oid, Int2, Text],
 ];
-const ON_ROLE: &[&[Type]] = &[&[Name, Text], &[Oid, Text], &[Name, Name, Text], &[Name, Oid, Text]];
+const ROLE_SIGNATURES: &[&[Type]] = &[&[Name, Text], &[Oid, Text], &[Name, Name, Text], &[Name, Oid, Text]];
 
 const COLUMN_PRIVILEGES: &str = "select insert update references";
 const TABLE_PRIVILEGES: &str = "select insert update references delete truncate trigger";
@@ -26,28 +26,31 @@ const TABLE_PRIVILEGES: &str = "select insert update references delete truncate 
 #[rustfmt::skip]
 pub(super) fn functions() -> impl Iterator<Item = Function> {
     let all: [(&str, &[&[Type]], Body); 6] = [
-        ("has_table_privilege", ON_OBJECT, |it, call| on_table(it, 2, TABLE_PRIVILEGES, call)),
-        ("has_any_column_privilege", ON_OBJECT, |it, call| on_table(it, 2, COLUMN_PRIVILEGES, call)),
-        ("has_column_privilege", ON_COLUMN, on_column),
-        ("has_schema_privilege", ON_OBJECT, on_schema),
-        ("has_database_privilege", ON_OBJECT, on_database),
-        ("pg_has_role", ON_ROLE, on_role),
+        ("has_table_privilege", OBJECT_SIGNATURES, |it, call| has_table_privilege(it, 2, TABLE_PRIVILEGES, call)),
+        ("has_any_column_privilege", OBJECT_SIGNATURES, |it, call| has_table_privilege(it, 2, COLUMN_PRIVILEGES, call)),
+        ("has_column_privilege", COLUMN_SIGNATURES, has_column_privilege),
+        ("has_schema_privilege", OBJECT_SIGNATURES, has_schema_privilege),
+        ("has_database_privilege", OBJECT_SIGNATURES, has_database_privilege),
+        ("pg_has_role", ROLE_SIGNATURES, has_role),
     ];
     all.into_iter().flat_map(|(name, overloads, body)| overloads.iter().map(move |it| Function::new(name, it, Bool, body)))
 }
 
-fn on_table(arguments: &[Value], count: usize, known: &str, call: &Call<'_>) -> Result<Value> {
+fn has_table_privilege(arguments: &[Value], count: usize, known: &str, call: &Call<'_>) -> Result<Value> {
     let catalog = catalog(call);
-    let oid = oid_of(catalog, RegClass, object(catalog, arguments, count)?)?;
-    let is_asked = asks_for(arguments, &["select"], known)?;
+    let oid = oid_of(catalog, RegClass, object_arg(catalog, arguments, count)?)?;
+    let is_granted = any_granted(arguments, &["select"], known)?;
     let class = catalog.classes().with_oid(oid);
-    Ok(class.map(|class| is_asked && catalog.may_read(class)).into())
+    Ok(class.map(|class| is_granted && catalog.may_read(class)).into())
 }
 
-fn on_column(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (catalog, granted) = (catalog(call), on_table(arguments, 3, COLUMN_PRIVILEGES, call)?);
+fn has_column_privilege(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (catalog, granted) = (
+        catalog(call),
+        has_table_privilege(arguments, 3, COLUMN_PRIVILEGES, call)?,
+    );
     let (oid, classes) = (
-        oid_of(catalog, RegClass, object(catalog, arguments, 3)?)?,
+        oid_of(catalog, RegClass, object_arg(catalog, arguments, 3)?)?,
         catalog.classes(),
     );
     let Some(at) = classes
@@ -71,36 +74,36 @@ fn on_column(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     }
 }
 
-fn on_schema(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+fn has_schema_privilege(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let catalog = catalog(call);
-    let oid = match object(catalog, arguments, 2)? {
+    let oid = match object_arg(catalog, arguments, 2)? {
         Value::Text(name) => catalog.oid(RegNamespace, &values::quote_identifier(name))?,
         oid => oid.int(),
     };
-    let is_asked = asks_for(arguments, &["usage"], "usage create")?;
-    Ok(catalog.name(RegNamespace, oid).map(|_| is_asked).into())
+    let is_granted = any_granted(arguments, &["usage"], "usage create")?;
+    Ok(catalog.name(RegNamespace, oid).map(|_| is_granted).into())
 }
 
-fn on_database(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+fn has_database_privilege(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let catalog = catalog(call);
-    let is_asked = asks_for(arguments, &["connect"], "connect create temporary temp")?;
-    match object(catalog, arguments, 2)? {
+    let is_granted = any_granted(arguments, &["connect"], "connect create temporary temp")?;
+    match object_arg(catalog, arguments, 2)? {
         Value::Text(name) if name != catalog.settings.database() => {
             Err(Error::new("3D000", format!("database \"{name}\" does not exist")))
         }
         Value::Int(oid) if *oid != DATABASE_OID => Ok(Value::Null),
-        _ => Ok(is_asked.into()),
+        _ => Ok(is_granted.into()),
     }
 }
 
-fn on_role(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+fn has_role(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let catalog = catalog(call);
-    let is_member = role(catalog, object(catalog, arguments, 2)?)? == catalog.settings.user;
-    Ok((asks_for(arguments, &["usage", "member"], "usage member")? && is_member).into())
+    let is_member = role(catalog, object_arg(catalog, arguments, 2)?)? == catalog.settings.user;
+    Ok((any_granted(arguments, &["usage", "member"], "usage member")? && is_member).into())
 }
 
-/// The first of the last `count` arguments. A role before it must be the user.
-fn object<'v>(catalog: &Catalog, arguments: &'v [Value], count: usize) -> Result<&'v Value> {
+/// Returns the first of the last `count` arguments. A role argument before it must be the current user.
+fn object_arg<'v>(catalog: &Catalog, arguments: &'v [Value], count: usize) -> Result<&'v Value> {
     if arguments.len() > count && role(catalog, &arguments[0])? != catalog.settings.user {
         return Err(Error::unsupported("asking for the privileges of another role"));
     }
@@ -120,9 +123,9 @@ fn oid_of(catalog: &Catalog, of: Type, object: &Value) -> Result<i64> {
     }
 }
 
-/// Whether the list in the last argument has one of the granted privileges.
-fn asks_for(arguments: &[Value], granted: &[&str], known: &str) -> Result<bool> {
-    let mut is_asked = false;
+/// Whether the comma-separated privileges in the last argument include one of `granted`.
+fn any_granted(arguments: &[Value], granted: &[&str], known: &str) -> Result<bool> {
+    let mut is_granted = false;
     for privilege in arguments[arguments.len() - 1].text().split(',').map(str::trim) {
         let lower = privilege.to_ascii_lowercase();
         let plain = lower
@@ -131,7 +134,7 @@ fn asks_for(arguments: &[Value], granted: &[&str], known: &str) -> Result<bool> 
         if !known.split(' ').any(|it| it == plain) {
             return Err(Error::invalid(format!("unrecognized privilege type: \"{privilege}\"")));
         }
-        is_asked |= granted.contains(&lower.as_str());
+        is_granted |= granted.contains(&lower.as_str());
     }
-    Ok(is_asked)
+    Ok(is_granted)
 }

@@ -2,28 +2,28 @@
 
 use values::{Interval, Type, Value, Zone};
 
-use super::builtin::{Attribute, Layout, Row, TYPES, fixed_rows, row};
+use super::builtin::{Attribute, Row, TYPES, TableDef, fixed_rows, row};
 use super::objects::{PROCEDURES, namespace_oid};
-use super::{Catalog, Class, Content, DATABASE_OID, OWNER, OWNER_OID, PG_CATALOG, PUBLIC};
+use super::{Catalog, Class, ClassKind, DATABASE_OID, OWNER, OWNER_OID, PG_CATALOG, PUBLIC};
 
 pub(super) const UTF8: i32 = 6;
-const HEAP: i32 = 2;
+const HEAP_AM_OID: i32 = 2;
 const DEFAULT_TABLESPACE: i32 = 1663;
 const MAX_TEXT_BYTES: i32 = 1 << 30;
 
-pub(super) fn lists_columns(layout: &Layout) -> bool {
+pub(super) fn lists_columns(layout: &TableDef) -> bool {
     matches!(layout.name, "pg_attribute" | "columns")
 }
 
-/// `columns` has those of each class, if the table [lists them](lists_columns).
+/// Builds the rows of a catalog table. `columns` holds the columns of each class if [`lists_columns`] is true.
 #[rustfmt::skip]
-pub(super) fn rows(layout: &Layout, catalog: &Catalog, columns: &[Vec<Attribute>]) -> Vec<Row> {
+pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribute>]) -> Vec<Row> {
     let (database, user) = (catalog.settings.database(), catalog.settings.user.as_str());
     let classes = || catalog.classes().all.iter();
     let attributes = || classes().zip(columns).flat_map(|(class, all)| all.iter().zip(1..).map(move |(it, at)| (class, it, at)));
     match layout.name {
-        "pg_attribute" => attributes().map(|(class, column, number)| attribute(class, column, number)).collect(),
-        "pg_class" => classes().map(class).collect(),
+        "pg_attribute" => attributes().map(|(class, column, number)| attribute_row(class, column, number)).collect(),
+        "pg_class" => classes().map(class_row).collect(),
         "pg_database" => vec![row! {
             oid: DATABASE_OID, datname: database, datdba: OWNER_OID, encoding: UTF8, datlocprovider: "c", datallowconn: true,
             datconnlimit: -1, dattablespace: DEFAULT_TABLESPACE, datcollate: "C.UTF-8", datctype: "C.UTF-8",
@@ -43,14 +43,14 @@ pub(super) fn rows(layout: &Layout, catalog: &Catalog, columns: &[Vec<Attribute>
             schemaname: it.schema, tablename: &*it.name, tableowner: OWNER, hasindexes: false, hasrules: false, hastriggers: false,
             rowsecurity: false,
         }).collect(),
-        "pg_timezone_names" => values::zone_names().filter_map(|name| zone(name, catalog.started)).collect(),
+        "pg_timezone_names" => values::zone_names().filter_map(|name| timezone_row(name, catalog.started)).collect(),
         "pg_user" => catalog.roles().filter(|(_, name)| *name == user).map(|(oid, name)| row! {
             usename: name, usesysid: oid, usecreatedb: false, usesuper: false, userepl: false, usebypassrls: false, passwd: "********",
         }).collect(),
         "pg_views" => classes().filter(|it| it.is_view()).map(|it| row! {
             schemaname: it.schema, viewname: &*it.name, viewowner: OWNER,
         }).collect(),
-        "columns" => attributes().map(|(class, it, number)| column(database, class, it, number)).collect(),
+        "columns" => attributes().map(|(class, it, number)| column_row(database, class, it, number)).collect(),
         "schemata" => fixed_rows("pg_namespace").iter().map(|it| row! {
             catalog_name: database, schema_name: it.text("nspname"), schema_owner: OWNER,
         }).collect(),
@@ -71,12 +71,12 @@ pub(super) fn rows(layout: &Layout, catalog: &Catalog, columns: &[Vec<Attribute>
 }
 
 #[rustfmt::skip]
-fn class(class: &Class) -> Row {
-    let (kind, method, identity) = if class.is_view() { ("v", 0, "n") } else { ("r", HEAP, "d") };
-    // Counting a topic's columns would need a sample of each.
-    let columns = match class.content {
-        Content::Builtin(layout) => Some(layout.columns.len() as i64),
-        Content::Topic(_) => None,
+fn class_row(class: &Class) -> Row {
+    let (kind, method, identity) = if class.is_view() { ("v", 0, "n") } else { ("r", HEAP_AM_OID, "d") };
+    // NULL for topics, because counting their columns would require sampling every topic.
+    let columns = match class.kind {
+        ClassKind::Builtin(layout) => Some(layout.columns.len() as i64),
+        ClassKind::Topic(_) => None,
     };
     row! {
         oid: class.oid, relname: &*class.name, relnamespace: namespace_oid(class.schema), relowner: OWNER_OID, relam: method,
@@ -85,7 +85,7 @@ fn class(class: &Class) -> Row {
 }
 
 #[rustfmt::skip]
-fn attribute(class: &Class, column: &Attribute, number: i32) -> Row {
+fn attribute_row(class: &Class, column: &Attribute, number: i32) -> Row {
     let of = TYPES[&column.of.oid().into()];
     row! {
         attrelid: class.oid, attname: &*column.name, atttypid: column.of.oid(), attstattarget: -1, attnum: number,
@@ -97,7 +97,7 @@ fn attribute(class: &Class, column: &Attribute, number: i32) -> Row {
 
 /// A row of `information_schema.columns`.
 #[rustfmt::skip]
-fn column(database: &str, class: &Class, column: &Attribute, number: i32) -> Row {
+fn column_row(database: &str, class: &Class, column: &Attribute, number: i32) -> Row {
     let of = column.of;
     let precision = match of {
         Type::Float4 => Some(24),
@@ -116,7 +116,7 @@ fn column(database: &str, class: &Class, column: &Attribute, number: i32) -> Row
     }
 }
 
-fn zone(name: &str, now: i64) -> Option<Row> {
+fn timezone_row(name: &str, now: i64) -> Option<Row> {
     let (abbreviation, seconds, is_dst) = Zone::parse(name).ok()?.describe(now);
     let offset = Interval {
         months: 0,

@@ -18,10 +18,10 @@ use super::{Runtime, arrays};
 use crate::Result;
 use crate::tree::{AggregateCall, Direction, Scalar, Shared};
 
-/// One call. Its columns are the arguments, the sort keys, and the filter.
-pub(super) struct Rowwise {
+/// A call of a row-wise aggregate. Its input columns are the arguments, the sort keys and the filter.
+pub(super) struct RowwiseAgg {
     aggregate: &'static Aggregate,
-    /// Of the arguments and the sort keys.
+    /// The types of the arguments and the sort keys.
     types: Vec<Type>,
     arguments: usize,
     returns: Type,
@@ -34,14 +34,14 @@ pub(super) struct Rowwise {
 /// The state of one group.
 pub(super) struct Group {
     state: Box<dyn values::Accumulator>,
-    /// The state is not current, and the result is computed from the rows.
+    /// If set, `state` is out of date and the result is recomputed from `rows`.
     is_stale: bool,
-    /// Kept if they must be sorted, or can leave a window frame. Skipped rows are empty.
+    /// Input rows, buffered if they must be sorted or can leave a window frame. Skipped rows are empty.
     rows: VecDeque<Vec<Value>>,
     row_bytes: usize,
 }
 
-impl Rowwise {
+impl RowwiseAgg {
     pub(super) fn new(
         aggregate: &'static Aggregate,
         call: &AggregateCall,
@@ -53,7 +53,7 @@ impl Rowwise {
             .iter()
             .map(|operand| operand.of)
             .collect();
-        Rowwise {
+        RowwiseAgg {
             aggregate,
             arguments: types.len() - call.order.len(),
             types,
@@ -77,7 +77,7 @@ impl Rowwise {
         }
     }
 
-    pub(super) fn start(&self) -> Group {
+    pub(super) fn new_group(&self) -> Group {
         Group {
             state: (self.aggregate.start)(),
             is_stale: self.is_sorted(),
@@ -86,7 +86,7 @@ impl Rowwise {
         }
     }
 
-    /// Replaces `row` with the values at this position, or empties it if they are skipped.
+    /// Loads input row `at` into `row`, which is left empty if the aggregate skips that row.
     fn read(&self, columns: &[ArrayRef], at: usize, row: &mut Vec<Value>) -> Result<()> {
         row.clear();
         let filter = columns[self.types.len()].as_boolean();
@@ -177,17 +177,17 @@ impl Group {
     }
 }
 
-impl Shared<Rowwise> {
-    fn single(&self, is_sliding: bool) -> Box<dyn Accumulator> {
-        Box::new(Single {
+impl Shared<RowwiseAgg> {
+    fn new_accumulator(&self, is_sliding: bool) -> Box<dyn Accumulator> {
+        Box::new(SingleGroup {
             call: self.clone(),
-            group: self.start(),
+            group: self.new_group(),
             is_sliding,
         })
     }
 }
 
-impl AggregateUDFImpl for Shared<Rowwise> {
+impl AggregateUDFImpl for Shared<RowwiseAgg> {
     fn name(&self) -> &str {
         self.aggregate.name
     }
@@ -201,15 +201,15 @@ impl AggregateUDFImpl for Shared<Rowwise> {
     }
 
     fn default_value(&self, _: &DataType) -> Planned<ScalarValue> {
-        Ok(arrays::literal(self.returns, &self.result(&self.start())?)?)
+        Ok(arrays::literal(self.returns, &self.result(&self.new_group())?)?)
     }
 
     fn accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn Accumulator>> {
-        Ok(self.single(false))
+        Ok(self.new_accumulator(false))
     }
 
     fn create_sliding_accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn Accumulator>> {
-        Ok(self.single(true))
+        Ok(self.new_accumulator(true))
     }
 
     fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
@@ -232,14 +232,14 @@ fn cannot_spill<T>() -> Planned<T> {
     ))
 }
 
-/// For a query without `GROUP BY`, or one partition of a window.
-struct Single {
-    call: Shared<Rowwise>,
+/// The accumulator for a query without `GROUP BY`, or for one window partition.
+struct SingleGroup {
+    call: Shared<RowwiseAgg>,
     group: Group,
     is_sliding: bool,
 }
 
-impl Accumulator for Single {
+impl Accumulator for SingleGroup {
     fn update_batch(&mut self, columns: &[ArrayRef]) -> Planned<()> {
         let mut row = Vec::new();
         for at in 0..columns[0].len() {
@@ -279,14 +279,14 @@ impl Accumulator for Single {
     }
 }
 
-impl fmt::Debug for Single {
+impl fmt::Debug for SingleGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.call.aggregate.name)
     }
 }
 
 struct Groups {
-    call: Shared<Rowwise>,
+    call: Shared<RowwiseAgg>,
     groups: Vec<Group>,
     bytes: usize,
 }
@@ -300,7 +300,7 @@ impl GroupsAccumulator for Groups {
         count: usize,
     ) -> Planned<()> {
         while self.groups.len() < count {
-            let group = self.call.start();
+            let group = self.call.new_group();
             self.bytes += group.size();
             self.groups.push(group);
         }
@@ -324,7 +324,7 @@ impl GroupsAccumulator for Groups {
             self.bytes -= group.size();
             freed += group.size();
             results.push(&self.call.result(&group)?);
-            // DataFusion has counted the states, but a result can be much larger.
+            // DataFusion has reserved memory for the states, but a result can be much larger.
             memory.try_resize(results.size().saturating_sub(freed))?;
         }
         Ok(results.finish())

@@ -1,4 +1,4 @@
-//! Values in Arrow arrays. Five layouts hold all types.
+//! Converts between SQL values and Arrow arrays. Five Arrow types store all SQL types.
 
 use std::sync::Arc;
 
@@ -110,7 +110,7 @@ pub(super) fn literal(of: Type, value: &Value) -> Result<ScalarValue> {
     Ok(ScalarValue::try_from_array(&builder.finish(), 0)?)
 }
 
-/// A table of these rows.
+/// Builds an in-memory table from `rows`.
 pub(crate) fn table(columns: &[(String, Type)], rows: &[Vec<Value>]) -> Result<Arc<dyn TableProvider>> {
     let fields = columns.iter().map(|(name, of)| Field::new(name, layout(*of), true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
@@ -124,7 +124,7 @@ pub(crate) fn table(columns: &[(String, Type)], rows: &[Vec<Value>]) -> Result<A
     Ok(Arc::new(MemTable::try_new(schema, vec![vec![batch]])?))
 }
 
-/// A tag, then the content. Only identical values have the same bytes, which never leave the process.
+/// Encodes a value as a tag byte and a payload, for in-process use. Only identical values have equal encodings.
 pub(super) fn encode(value: &Value, out: &mut Vec<u8>) {
     let sized = |out: &mut Vec<u8>, tag: u8, length: usize, bytes: &[u8]| {
         out.push(tag);

@@ -34,7 +34,7 @@ impl OptimizerRule for Cancellable<Arc<dyn OptimizerRule + Send + Sync>> {
     }
 }
 
-/// A rule that runs between the others.
+/// Checks for cancellation between the other physical optimizer rules.
 impl PhysicalOptimizerRule for Cancellation {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Planned<Arc<dyn ExecutionPlan>> {
         self.check()?;
@@ -51,12 +51,12 @@ impl PhysicalOptimizerRule for Cancellation {
 }
 
 /// Makes the join conditions of an optimized plan fail after a cancellation.
-pub(super) fn joins(plan: LogicalPlan, cancellation: &Cancellation) -> Planned<LogicalPlan> {
+pub(super) fn wrap_joins(plan: LogicalPlan, cancellation: &Cancellation) -> Planned<LogicalPlan> {
     let signature = Signature::any(1, Volatility::Immutable);
     let function = ScalarUDF::from(Shared(Arc::new(Cancellable(signature, cancellation.clone()))));
     let checked = plan.transform_down(|plan| match plan {
         LogicalPlan::Join(mut join) => {
-            // These visit all pairs with equal keys, without returning them.
+            // Always check semi and anti joins: they visit all pairs with equal keys without returning them.
             let is_semi = matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti);
             let filter = join.filter.take().or(is_semi.then(|| lit(true)));
             join.filter = filter.map(|filter| function.call(vec![filter]));
@@ -67,7 +67,7 @@ pub(super) fn joins(plan: LogicalPlan, cancellation: &Cancellation) -> Planned<L
     Ok(checked?.data)
 }
 
-/// The identity function.
+/// Returns its argument unchanged, or fails if the query is canceled.
 impl ScalarUDFImpl for Shared<Cancellable<Signature>> {
     fn name(&self) -> &str {
         "unless_canceled"

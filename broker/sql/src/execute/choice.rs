@@ -1,16 +1,16 @@
-//! The aggregates for any type: those that return one of their values, and `count`.
+//! Aggregates that accept any type: `min`, `max`, `first_value`, `last_value` and `count`.
 
 use std::cmp::Ordering;
 
 use values::{Aggregate, Call, Type, Value};
 
 const ELEMENT: &[Type] = &[Type::AnyElement];
-pub(crate) static MIN: Aggregate = Aggregate::new("min", ELEMENT, Type::AnyElement, || choose(|order| order.is_le()));
-pub(crate) static MAX: Aggregate = Aggregate::new("max", ELEMENT, Type::AnyElement, || choose(|order| order.is_ge()));
+pub(crate) static MIN: Aggregate = Aggregate::new("min", ELEMENT, Type::AnyElement, || pick_one(|order| order.is_le()));
+pub(crate) static MAX: Aggregate = Aggregate::new("max", ELEMENT, Type::AnyElement, || pick_one(|order| order.is_ge()));
 pub(crate) static FIRST: Aggregate =
-    Aggregate::new("first_value", ELEMENT, Type::AnyElement, || choose(|_| false)).strict_in(0);
+    Aggregate::new("first_value", ELEMENT, Type::AnyElement, || pick_one(|_| false)).strict_in(0);
 pub(crate) static LAST: Aggregate =
-    Aggregate::new("last_value", ELEMENT, Type::AnyElement, || choose(|_| true)).strict_in(0);
+    Aggregate::new("last_value", ELEMENT, Type::AnyElement, || pick_one(|_| true)).strict_in(0);
 
 pub(super) static COUNT: Aggregate = Aggregate::new("count", ELEMENT, Type::Int8, || Box::new(Count(0)));
 
@@ -27,17 +27,17 @@ impl values::Accumulator for Count {
     }
 }
 
-/// Keeps one value. `replaces` decides by how the next value compares with it.
-struct Choice {
+/// Keeps one input value. `replaces` decides from their ordering whether the next value replaces it.
+struct PickOne {
     replaces: fn(Ordering) -> bool,
     chosen: Option<(Value, usize)>,
 }
 
-fn choose(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
-    Box::new(Choice { replaces, chosen: None })
+fn pick_one(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
+    Box::new(PickOne { replaces, chosen: None })
 }
 
-impl values::Accumulator for Choice {
+impl values::Accumulator for PickOne {
     fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> values::Result<()> {
         let next = &arguments[0];
         if self

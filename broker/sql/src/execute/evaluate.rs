@@ -18,7 +18,7 @@ pub(super) struct Evaluator<'a> {
     runtime: &'a Arc<Runtime>,
     column: &'a dyn Fn(Id, Type) -> Result<Value>,
     locals: Vec<Value>,
-    /// For the operands of the expressions that are being evaluated.
+    /// Memory reserved for the operands of the expressions under evaluation.
     operand_memory: Vec<MemoryReservation>,
 }
 
@@ -51,13 +51,13 @@ impl<'a> Evaluator<'a> {
             Kind::Column(id) => (self.column)(*id, scalar.of)?,
             Kind::Constant(value) => value.clone(),
             Kind::Function(overload) => self.call(overload, scalar)?,
-            Kind::Library(call) => call.invoke(&self.all(operands)?, scalar, session)?,
+            Kind::Library(call) => call.invoke(&self.eval_all(operands)?, scalar, session)?,
             Kind::Cast(modifiers) => {
-                let value = values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session)?;
-                self.checked(values::apply_modifiers(value, scalar.of, modifiers, session)?)?
+                let value = values::cast(&*self.eval_cow(&operands[0])?, operands[0].of, scalar.of, session)?;
+                self.check_size(values::apply_modifiers(value, scalar.of, modifiers, session)?)?
             }
             Kind::TryCast(modifiers) => {
-                match values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session)
+                match values::cast(&*self.eval_cow(&operands[0])?, operands[0].of, scalar.of, session)
                     .and_then(|value| values::apply_modifiers(value, scalar.of, modifiers, session))
                 {
                     Err(error) if error.code.starts_with("22") => Value::Null,
@@ -65,21 +65,21 @@ impl<'a> Evaluator<'a> {
                 }
             }
             Kind::JsonText => self.evaluate(&operands[0])?,
-            Kind::Compare(comparison) => match (self.borrow(&operands[0])?, self.borrow(&operands[1])?) {
+            Kind::Compare(comparison) => match (self.eval_cow(&operands[0])?, self.eval_cow(&operands[1])?) {
                 (left, right) if left.is_null() || right.is_null() => Value::Null,
                 (left, right) => comparison.holds(values::compare(operands[0].of, &left, &right)).into(),
             },
             Kind::NotDistinct => {
-                let (left, right) = (self.borrow(&operands[0])?, self.borrow(&operands[1])?);
+                let (left, right) = (self.eval_cow(&operands[0])?, self.eval_cow(&operands[1])?);
                 values::compare(operands[0].of, &left, &right).is_eq().into()
             }
-            Kind::And => decide(false, operands.iter().map(|operand| self.evaluate(operand)))?,
-            Kind::Or => decide(true, operands.iter().map(|operand| self.evaluate(operand)))?,
+            Kind::And => short_circuit(false, operands.iter().map(|operand| self.evaluate(operand)))?,
+            Kind::Or => short_circuit(true, operands.iter().map(|operand| self.evaluate(operand)))?,
             Kind::Not => match self.evaluate(&operands[0])? {
                 Value::Bool(truth) => Value::Bool(!truth),
                 null => null,
             },
-            Kind::IsNull { negated } => match &*self.borrow(&operands[0])? {
+            Kind::IsNull { negated } => match &*self.eval_cow(&operands[0])? {
                 Value::Record(fields) => fields.iter().all(|field| field.value.is_null() != *negated).into(),
                 value => (value.is_null() != *negated).into(),
             },
@@ -101,7 +101,7 @@ impl<'a> Evaluator<'a> {
                     .unwrap_or_default()
             }
             Kind::Extreme(wanted) => {
-                let present = self.all(operands)?.into_iter().filter(|value| !value.is_null());
+                let present = self.eval_all(operands)?.into_iter().filter(|value| !value.is_null());
                 let better = |best, next| {
                     if values::compare(scalar.of, &next, &best) == *wanted {
                         next
@@ -112,17 +112,17 @@ impl<'a> Evaluator<'a> {
                 present.reduce(better).unwrap_or_default()
             }
             Kind::Array => {
-                let elements = self.all(operands)?;
-                self.checked(elements.into())?
+                let elements = self.eval_all(operands)?;
+                self.check_size(elements.into())?
             }
             Kind::Record(names) => {
-                let fields = self.all(operands)?.into_iter().zip(operands).zip(names);
+                let fields = self.eval_all(operands)?.into_iter().zip(operands).zip(names);
                 let fields = fields.map(|((value, operand), name)| Field {
                     name: name.clone(),
                     of: operand.of,
                     value,
                 });
-                self.checked(Value::Record(fields.collect()))?
+                self.check_size(Value::Record(fields.collect()))?
             }
             Kind::Field(at) => match self.evaluate(&operands[0])? {
                 Value::Record(mut fields) => fields.swap_remove(*at).value,
@@ -142,8 +142,8 @@ impl<'a> Evaluator<'a> {
                 Value::Float(number) => Value::Float(number + 0.0),
                 value => key(operands[0].of, &value).into(),
             },
-            Kind::Subquery(subquery) => subquery.result(&self.all(operands)?, self.runtime)?.into_owned(),
-            Kind::Zip => zip(self.all(operands)?),
+            Kind::Subquery(subquery) => subquery.result(&self.eval_all(operands)?, self.runtime)?.into_owned(),
+            Kind::Zip => zip(self.eval_all(operands)?),
             Kind::Parameter(_) | Kind::Aggregate(_) | Kind::Grouping | Kind::Window(_) => {
                 return Err(Fault::Internal.because("an expression was not fully bound"));
             }
@@ -151,7 +151,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Avoids copying a value that is the same for all rows.
-    fn borrow<'s>(&mut self, scalar: &'s Scalar) -> Result<Cow<'s, Value>> {
+    fn eval_cow<'s>(&mut self, scalar: &'s Scalar) -> Result<Cow<'s, Value>> {
         match &scalar.kind {
             Kind::Constant(value) => Ok(Cow::Borrowed(value)),
             Kind::Subquery(subquery) if scalar.operands.is_empty() => subquery.result(&[], self.runtime),
@@ -159,12 +159,12 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    fn all(&mut self, operands: &[Scalar]) -> Result<Vec<Value>> {
+    fn eval_all(&mut self, operands: &[Scalar]) -> Result<Vec<Value>> {
         let (mut values, mut bytes) = (Vec::with_capacity(operands.len()), 0);
         for operand in operands {
             let value = self.evaluate(operand)?;
             bytes += value.size();
-            // Half, so that two values of the maximum size can be combined.
+            // Allow twice the limit, so that two values of the maximum size can be combined.
             self.runtime.session.check_size(bytes / 2)?;
             values.push(value);
         }
@@ -172,7 +172,7 @@ impl<'a> Evaluator<'a> {
     }
 
     fn call(&mut self, overload: &Overload, scalar: &Scalar) -> Result<Value> {
-        let arguments = self.all(&scalar.operands)?;
+        let arguments = self.eval_all(&scalar.operands)?;
         if overload.function.is_strict && arguments.iter().any(Value::is_null) {
             return Ok(Value::Null);
         }
@@ -181,10 +181,10 @@ impl<'a> Evaluator<'a> {
             returns: scalar.of,
             session: &self.runtime.session,
         };
-        self.checked((overload.function.body)(&arguments, &call)?)
+        self.check_size((overload.function.body)(&arguments, &call)?)
     }
 
-    fn checked(&self, value: Value) -> Result<Value> {
+    fn check_size(&self, value: Value) -> Result<Value> {
         self.runtime.session.check_size(value.size())?;
         Ok(value)
     }
@@ -197,7 +197,7 @@ impl<'a> Evaluator<'a> {
     }
 
     fn quantified(&mut self, is_all: bool, operands: &[Scalar]) -> Result<Value> {
-        let (value, array) = (self.evaluate(&operands[0])?, self.borrow(&operands[1])?);
+        let (value, array) = (self.evaluate(&operands[0])?, self.eval_cow(&operands[1])?);
         let Value::Array(elements) = &*array else {
             return Ok(Value::Null);
         };
@@ -205,14 +205,14 @@ impl<'a> Evaluator<'a> {
             let tests = elements
                 .iter()
                 .map(|it| this.with_local(it.clone(), |this| this.evaluate(&operands[2])));
-            decide(!is_all, tests)
+            short_circuit(!is_all, tests)
         })
     }
 
     fn is_in(&mut self, keys: Option<&Cache<HashSet<Vec<u8>>>>, value: &Scalar, array: &Scalar) -> Result<Value> {
         let (of, value) = (value.of, self.evaluate(value)?);
         if keys.is_none_or(|keys| keys.0.get().is_none()) {
-            let array = self.borrow(array)?;
+            let array = self.eval_cow(array)?;
             let Value::Array(elements) = &*array else {
                 return Ok(Value::Null);
             };
@@ -221,7 +221,7 @@ impl<'a> Evaluator<'a> {
             }
             let test =
                 |it: &Value| (!it.is_null() && !value.is_null()).then(|| values::compare(of, it, &value).is_eq());
-            return decide(true, elements.iter().map(|element| Ok(test(element).into())));
+            return short_circuit(true, elements.iter().map(|element| Ok(test(element).into())));
         }
         Ok(
             match keys.and_then(|keys| keys.0.get()).filter(|keys| !keys.is_empty()) {
@@ -235,7 +235,7 @@ impl<'a> Evaluator<'a> {
 
     fn is_in_rows(&mut self, index: &Cache<RowIndex>, operands: &[Scalar]) -> Result<Value> {
         let (rows, fields) = operands.split_last().expect("the last operand is the subquery");
-        let (row, rows) = (self.all(fields)?, self.borrow(rows)?);
+        let (row, rows) = (self.eval_all(fields)?, self.eval_cow(rows)?);
         let (types, rows) = (fields.iter().map(|field| field.of), rows.array());
         let row_key = |row: &[Value]| {
             types
@@ -262,8 +262,8 @@ impl<'a> Evaluator<'a> {
     }
 }
 
-/// `OR` if the decisive value is true, otherwise `AND`. Stops at the first decisive value.
-fn decide(decisive: bool, results: impl Iterator<Item = Result<Value>>) -> Result<Value> {
+/// Three-valued `OR` if `decisive` is true, otherwise `AND`. Stops at the first value equal to `decisive`.
+fn short_circuit(decisive: bool, results: impl Iterator<Item = Result<Value>>) -> Result<Value> {
     let mut otherwise = Value::Bool(!decisive);
     for result in results {
         match result? {

@@ -1,7 +1,8 @@
-//! Bounds the memory that DataFusion's operators use without counting it.
+//! Bounds memory that DataFusion's operators allocate but do not account for.
 //!
-//! They size batches in rows, so a join or a set-returning function can copy one long value thousands of times. A guard on each of
-//! their inputs first reserves memory for a batch of the widest row. If that is much, it also lowers the batch size for a restart.
+//! Batches are sized in rows, so a join or a set-returning function can copy one long value thousands of times. A guard
+//! on each input first reserves memory for a full batch of the widest row. If that is large, it also lowers the batch
+//! size for a restart.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,10 +26,10 @@ use crate::tree::Shared;
 
 /// The initial batch size of operators that copy values of variable length.
 pub(crate) const COPY_BATCH_ROWS: usize = 256;
-/// The factor by which a restart lowers it.
+/// The factor by which a restart lowers the batch size.
 const BATCH_REDUCTION: usize = 16;
 
-type Step = Arc<dyn ExecutionPlan>;
+type PlanRef = Arc<dyn ExecutionPlan>;
 
 #[derive(Debug, Clone, Copy)]
 enum Role {
@@ -36,42 +37,42 @@ enum Role {
     Output(Option<usize>),
     /// Each row may be copied into a batch of this size.
     Copied { rows: usize, splits_batches: bool },
-    /// A window may keep all rows.
-    Kept,
+    /// The input of a window operator, which may buffer all rows.
+    Buffered,
 }
 
 /// Every guard also checks for cancellation, and yields to other queries.
 #[derive(Debug, Clone)]
 struct Guard {
-    input: Step,
+    input: PlanRef,
     role: Role,
     runtime: Shared<Runtime>,
 }
 
-pub(super) fn add(plan: Step, runtime: &Arc<Runtime>) -> Planned<Step> {
+pub(super) fn add_guards(plan: PlanRef, runtime: &Arc<Runtime>) -> Planned<PlanRef> {
     let guard = |input, role| {
         let runtime = Shared(runtime.clone());
-        Ok(Transformed::yes(Arc::new(Guard { input, role, runtime }) as Step))
+        Ok(Transformed::yes(Arc::new(Guard { input, role, runtime }) as PlanRef))
     };
-    let guarded = plan.transform_up(|step| {
-        // It would collect thousands of rows, whatever their size.
-        if let Some(filter) = step.downcast_ref::<FilterExec>() {
-            return Ok(Transformed::yes(Arc::new(filter.with_batch_size(1)?) as Step));
-        } else if step.name().ends_with("WindowAggExec") {
-            return step.map_children(|input| guard(input, Role::Kept));
-        } else if !step.name().ends_with("JoinExec") && step.name() != "UnnestExec" {
-            return Ok(Transformed::no(step));
-        } else if !step.children().into_iter().any(has_variable_width) {
-            return guard(step, Role::Output(None));
+    let guarded = plan.transform_up(|node| {
+        // By default a filter buffers thousands of rows, regardless of their size.
+        if let Some(filter) = node.downcast_ref::<FilterExec>() {
+            return Ok(Transformed::yes(Arc::new(filter.with_batch_size(1)?) as PlanRef));
+        } else if node.name().ends_with("WindowAggExec") {
+            return node.map_children(|input| guard(input, Role::Buffered));
+        } else if !node.name().ends_with("JoinExec") && node.name() != "UnnestExec" {
+            return Ok(Transformed::no(node));
+        } else if !node.children().into_iter().any(has_variable_width) {
+            return guard(node, Role::Output(None));
         }
         let rows = runtime.copy_batch_rows.load(Ordering::Relaxed);
-        // The other joins pair a left row with a whole right batch.
-        let mut splits = [false, step.name() != "HashJoinExec"].into_iter();
-        let step = step.map_children(|input| {
+        // All joins except hash joins pair a left row with a whole right batch.
+        let mut splits = [false, node.name() != "HashJoinExec"].into_iter();
+        let node = node.map_children(|input| {
             let splits_batches = splits.next() == Some(true);
             guard(input, Role::Copied { rows, splits_batches })
         })?;
-        guard(step.data, Role::Output(Some(rows)))
+        guard(node.data, Role::Output(Some(rows)))
     });
     Ok(guarded?.data)
 }
@@ -91,7 +92,7 @@ impl ExecutionPlan for Guard {
         self.input.properties()
     }
 
-    fn children(&self) -> Vec<&Step> {
+    fn children(&self) -> Vec<&PlanRef> {
         vec![&self.input]
     }
 
@@ -102,7 +103,7 @@ impl ExecutionPlan for Guard {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Step>) -> Planned<Step> {
+    fn with_new_children(self: Arc<Self>, mut children: Vec<PlanRef>) -> Planned<PlanRef> {
         let input = children.remove(0);
         Ok(Arc::new(Guard {
             input,
@@ -118,8 +119,8 @@ impl ExecutionPlan for Guard {
             runtime.cancellation.check()?;
             match role {
                 Role::Output(_) => {}
-                // Each row also gets a result, even one without columns.
-                Role::Kept => {
+                // The window adds a result to each row, even if the row has no columns.
+                Role::Buffered => {
                     memory.try_grow(
                         batch.num_rows() * size_of::<u64>() + batch.columns().iter().map(size).sum::<usize>(),
                     )?;
@@ -144,8 +145,8 @@ impl ExecutionPlan for Guard {
     }
 }
 
-fn has_variable_width(step: &Step) -> bool {
-    (step.schema().fields().iter()).any(|it| matches!(it.data_type(), DataType::Utf8 | DataType::Binary))
+fn has_variable_width(node: &PlanRef) -> bool {
+    (node.schema().fields().iter()).any(|it| matches!(it.data_type(), DataType::Utf8 | DataType::Binary))
 }
 
 /// An upper bound for what an output batch of this size copies from these rows.
@@ -155,7 +156,7 @@ fn copied_bytes(batch: &RecordBatch, rows: usize) -> usize {
         let (sums, offsets) = match column.data_type() {
             DataType::Utf8 => (&mut widths, column.as_string::<i32>().offsets()),
             DataType::Binary => (&mut widths, column.as_binary::<i32>().offsets()),
-            // The set of one row is expanded at once.
+            // A row's whole list is unnested at once.
             DataType::List(_) => (&mut copies, column.as_list::<i32>().offsets()),
             _ => continue,
         };
@@ -171,7 +172,7 @@ fn copied_bytes(batch: &RecordBatch, rows: usize) -> usize {
         .unwrap_or(0)
 }
 
-/// The parts are copies, because DataFusion would count the whole batch for each slice.
+/// Splits a batch into copies, not slices, because DataFusion would account the whole batch for each slice.
 fn split(batch: RecordBatch, max_rows: usize) -> impl Iterator<Item = Planned<RecordBatch>> {
     (0..batch.num_rows()).step_by(max_rows).map(move |start| {
         let rows = max_rows.min(batch.num_rows() - start);
@@ -185,7 +186,7 @@ fn split(batch: RecordBatch, max_rows: usize) -> impl Iterator<Item = Planned<Re
     })
 }
 
-/// The bytes of a column, without those of others that it shares its buffers with.
+/// The size of a column in bytes, counting only its own slice of shared buffers.
 fn size(column: &ArrayRef) -> usize {
     let own = column.to_data().get_slice_memory_size();
     own.unwrap_or_else(|_| column.get_array_memory_size())

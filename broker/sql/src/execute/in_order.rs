@@ -22,22 +22,22 @@ use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-type Step = Arc<dyn ExecutionPlan>;
+type PlanRef = Arc<dyn ExecutionPlan>;
 
 /// Runs before DataFusion's rules, which remove sorts that no operator requires.
 #[derive(Debug)]
 pub(super) struct KeepOrder;
 
 impl PhysicalOptimizerRule for KeepOrder {
-    fn optimize(&self, plan: Step, _: &ConfigOptions) -> Planned<Step> {
-        let kept = plan.transform_up(|step| {
-            let (inputs, order) = match step.downcast_ref::<SortExec>() {
-                Some(sort) if sort.fetch().is_none() => (vec![step.clone()], Some(sort.expr().clone().into())),
-                None if step.is::<UnionExec>() => (step.children().into_iter().cloned().collect(), None),
-                _ => return Ok(Transformed::no(step)),
+    fn optimize(&self, plan: PlanRef, _: &ConfigOptions) -> Planned<PlanRef> {
+        let kept = plan.transform_up(|node| {
+            let (inputs, order) = match node.downcast_ref::<SortExec>() {
+                Some(sort) if sort.fetch().is_none() => (vec![node.clone()], Some(sort.expr().clone().into())),
+                None if node.is::<UnionExec>() => (node.children().into_iter().cloned().collect(), None),
+                _ => return Ok(Transformed::no(node)),
             };
             let (columns, partitioning) = (
-                EquivalenceProperties::new(step.schema()),
+                EquivalenceProperties::new(node.schema()),
                 Partitioning::UnknownPartitioning(1),
             );
             let properties = Arc::new(PlanProperties::new(
@@ -50,7 +50,7 @@ impl PhysicalOptimizerRule for KeepOrder {
                 inputs,
                 order,
                 properties,
-            }) as Step))
+            }) as PlanRef))
         });
         Ok(kept?.data)
     }
@@ -66,7 +66,7 @@ impl PhysicalOptimizerRule for KeepOrder {
 
 #[derive(Debug, Clone)]
 struct InOrder {
-    inputs: Vec<Step>,
+    inputs: Vec<PlanRef>,
     order: Option<OrderingRequirements>,
     properties: Arc<PlanProperties>,
 }
@@ -86,7 +86,7 @@ impl ExecutionPlan for InOrder {
         &self.properties
     }
 
-    fn children(&self) -> Vec<&Step> {
+    fn children(&self) -> Vec<&PlanRef> {
         self.inputs.iter().collect()
     }
 
@@ -105,7 +105,7 @@ impl ExecutionPlan for InOrder {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, inputs: Vec<Step>) -> Planned<Step> {
+    fn with_new_children(self: Arc<Self>, inputs: Vec<PlanRef>) -> Planned<PlanRef> {
         Ok(Arc::new(InOrder {
             inputs,
             ..(*self).clone()

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use datafusion::execution::memory_pool::MemoryReservation;
 use values::{Type, Value};
 
-use super::aggregate::{Rowwise, order_key, row_bytes};
+use super::aggregate::{RowwiseAgg, order_key, row_bytes};
 use super::evaluate::{Evaluator, zip};
 use super::program::Parameters;
 use super::subquery::get_or_try;
@@ -15,7 +15,7 @@ use crate::tree::{Id, Inline, Kind, Op, Reducer, Relation, Scalar, Step};
 use crate::{Fault, Result};
 
 type Rows = Vec<Vec<Value>>;
-/// Receives a row, and returns whether it wants more.
+/// Receives each row, and returns `false` to stop.
 type Sink<'a> = &'a mut dyn FnMut(&[Value]) -> Result<bool>;
 
 #[derive(Default)]
@@ -27,19 +27,19 @@ pub(super) struct Interpreter<'a> {
 }
 
 impl Interpreter<'_> {
-    /// Returns false if the sink wanted no more rows.
+    /// Passes the rows of `node` to `sink`. Returns `false` if the sink stopped early.
     pub(super) fn run(&self, node: &Inline, sink: Sink<'_>) -> Result<bool> {
         let scalars = &node.scalars[..];
         let op = match &node.step {
-            Step::Stored(relation, rows) => return self.stored(node, relation, rows, sink),
+            Step::Stored(relation, rows) => return self.lookup_stored(node, relation, rows, sink),
             Step::Run(op) => op,
         };
         match (op, &node.inputs[..]) {
             (Op::Values(rows), _) => {
                 let width = node.columns.len();
-                all((0..*rows).map(|row| sink(&self.values(&scalars[row * width..][..width], &[], &[])?)))
+                try_all((0..*rows).map(|row| sink(&self.values(&scalars[row * width..][..width], &[], &[])?)))
             }
-            (Op::Union, inputs) => all(inputs.iter().map(|input| self.run(input, sink))),
+            (Op::Union, inputs) => try_all(inputs.iter().map(|input| self.run(input, sink))),
             (Op::Project, [input]) => self.run(input, &mut |row| sink(&self.values(scalars, &input.columns, row)?)),
             (Op::Filter, [input]) => self.run(input, &mut |row| match self.value(&scalars[0], &input.columns, row)? {
                 Value::Bool(true) => sink(row),
@@ -50,7 +50,7 @@ impl Interpreter<'_> {
                     input,
                     &mut |row| match zip(self.values(scalars, &input.columns, row)?).array() {
                         [] if *is_outer => sink(&[row, &vec![Value::Null; scalars.len() + 1]].concat()),
-                        sets => all(sets.iter().map(|added| sink(&[row, added.array()].concat()))),
+                        sets => try_all(sets.iter().map(|added| sink(&[row, added.array()].concat()))),
                     },
                 )
             }
@@ -77,14 +77,14 @@ impl Interpreter<'_> {
                     Ok(true)
                 })?;
                 rows.sort_by(|one, other| one.0.cmp(&other.0));
-                all(rows.iter().map(|(_, row)| sink(row)))
+                try_all(rows.iter().map(|(_, row)| sink(row)))
             }
             (Op::Aggregate, [input]) => self.aggregate(scalars, input, sink),
             _ => Err(Fault::Internal.because("an operator cannot be interpreted")),
         }
     }
 
-    fn stored(&self, node: &Inline, relation: &Relation, rows: &StoredRows, sink: Sink<'_>) -> Result<bool> {
+    fn lookup_stored(&self, node: &Inline, relation: &Relation, rows: &StoredRows, sink: Sink<'_>) -> Result<bool> {
         let (rows, _) = get_or_try(&rows.0, || {
             let (mut rows, memory) = (HashMap::<_, Rows>::new(), self.runtime.reservation());
             self.runtime.for_each_row(relation, Arc::default(), |mut row| {
@@ -100,7 +100,7 @@ impl Interpreter<'_> {
         })?;
         self.runtime.cancellation.check()?;
         let found = rows.get(&key(&node.scalars, &self.values(&node.scalars, &[], &[])?));
-        all(found.into_iter().flatten().map(|row| sink(row)))
+        try_all(found.into_iter().flatten().map(|row| sink(row)))
     }
 
     fn aggregate(&self, scalars: &[Scalar], input: &Inline, sink: Sink<'_>) -> Result<bool> {
@@ -115,10 +115,10 @@ impl Interpreter<'_> {
                 (_, "max") => &choice::MAX,
                 _ => &choice::COUNT,
             };
-            Rowwise::new(aggregate, call, &scalar.operands, scalar.of, self.runtime)
+            RowwiseAgg::new(aggregate, call, &scalar.operands, scalar.of, self.runtime)
         });
         let aggregates: Vec<_> = aggregates.collect();
-        let start = |keys: Vec<Value>| (keys, aggregates.iter().map(Rowwise::start).collect::<Vec<_>>());
+        let start = |keys: Vec<Value>| (keys, aggregates.iter().map(RowwiseAgg::new_group).collect::<Vec<_>>());
         let mut groups: HashMap<_, _> = keys
             .is_empty()
             .then(|| (Vec::new(), start(Vec::new())))
@@ -144,7 +144,7 @@ impl Interpreter<'_> {
             }
             Ok(true)
         })?;
-        all(groups.into_values().map(|(mut row, states)| {
+        try_all(groups.into_values().map(|(mut row, states)| {
             for (aggregate, state) in aggregates.iter().zip(&states) {
                 row.push(aggregate.result(state)?);
             }
@@ -184,7 +184,7 @@ fn key(scalars: &[Scalar], values: &[Value]) -> Vec<u8> {
     key
 }
 
-/// Stops at the first error or false.
-fn all(mut results: impl Iterator<Item = Result<bool>>) -> Result<bool> {
+/// Like `Iterator::all`, but also stops at the first error.
+fn try_all(mut results: impl Iterator<Item = Result<bool>>) -> Result<bool> {
     results.find(|result| *result != Ok(true)).unwrap_or(Ok(true))
 }

@@ -1,4 +1,4 @@
-//! Calls those of DataFusion's scalar functions and casts that PostgreSQL lacks. Released versions offered them.
+//! Calls the DataFusion scalar functions and casts that PostgreSQL lacks, for compatibility with earlier releases.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use super::arrays;
 use crate::tree::{Kind, Scalar};
 use crate::{Fault, Result};
 
-/// For the product of the arguments' lengths. The call cannot be canceled.
+/// Limits the product of the argument lengths, because the call cannot be canceled.
 const MAX_LEVENSHTEIN_STEPS: usize = 1 << 26;
 
 /// How much longer than its `strftime` pattern a result can be.
@@ -39,9 +39,9 @@ enum Operation {
         returns: FieldRef,
         options: Arc<ConfigOptions>,
     },
-    /// To each of these types in turn.
+    /// Casts to each type of `steps` in order.
     Cast { steps: Vec<DataType>, is_try: bool },
-    /// A record or an array of them as text.
+    /// Formats a record, or an array of records, as text.
     Display,
 }
 
@@ -62,7 +62,7 @@ impl LibraryCall {
             .map_or(function, Arc::new);
         let given = operands
             .iter()
-            .map(|it| to_library(it.of, it.value().unwrap_or(&Value::Null), &zone));
+            .map(|it| to_datafusion(it.of, it.value().unwrap_or(&Value::Null), &zone));
         let given = given.collect::<Result<Vec<_>>>()?;
         let fields: Vec<_> = given
             .iter()
@@ -96,10 +96,10 @@ impl LibraryCall {
             returns,
             options,
         }
-        .on(operands, of, session))
+        .into_scalar(operands, of, session))
     }
 
-    /// Returns nothing if Arrow lacks one of the casts.
+    /// Builds a chain of Arrow casts. Returns `None` if Arrow lacks one of them.
     pub(crate) fn cast(
         value: Scalar,
         steps: Vec<DataType>,
@@ -108,11 +108,11 @@ impl LibraryCall {
         session: &Session,
     ) -> Option<Scalar> {
         let exists = steps.windows(2).all(|pair| can_cast_types(&pair[0], &pair[1]));
-        exists.then(|| Operation::Cast { steps, is_try }.on(vec![value], to, session))
+        exists.then(|| Operation::Cast { steps, is_try }.into_scalar(vec![value], to, session))
     }
 
     pub(crate) fn display(value: Scalar, session: &Session) -> Scalar {
-        Operation::Display.on(vec![value], Type::Text, session)
+        Operation::Display.into_scalar(vec![value], Type::Text, session)
     }
 
     pub(crate) fn returns(&self) -> DataType {
@@ -124,7 +124,7 @@ impl LibraryCall {
     }
 
     pub(super) fn invoke(&self, values: &[Value], scalar: &Scalar, session: &Session) -> Result<Value> {
-        let operand = |at: usize| to_library(scalar.operands[at].of, &values[at], &self.zone);
+        let operand = |at: usize| to_datafusion(scalar.operands[at].of, &values[at], &self.zone);
         let result = match &self.operation {
             Operation::Function {
                 function,
@@ -207,7 +207,7 @@ impl LibraryCall {
                 format!("[{}]", elements.collect::<Result<Vec<_>>>()?.join(", "))
             }
             Value::Numeric(number) => number.to_string(),
-            _ => array_value_to_string(&to_library(of, value, &self.zone)?.to_array()?, 0)?,
+            _ => array_value_to_string(&to_datafusion(of, value, &self.zone)?.to_array()?, 0)?,
         };
         session.check_size(text.len())?;
         Ok(text)
@@ -215,7 +215,7 @@ impl LibraryCall {
 }
 
 impl Operation {
-    fn on(self, operands: Vec<Scalar>, of: Type, session: &Session) -> Scalar {
+    fn into_scalar(self, operands: Vec<Scalar>, of: Type, session: &Session) -> Scalar {
         let (operation, zone) = (self, named_zone(session).unwrap_or("UTC").into());
         Scalar::new(of, Kind::Library(Arc::new(LibraryCall { operation, zone })), operands)
     }
@@ -243,7 +243,7 @@ fn named_zone(session: &Session) -> Option<&str> {
     Some(session.zone.name()).filter(|zone| !zone.starts_with(['+', '-']) && zone.parse::<Tz>().is_ok())
 }
 
-fn to_library(of: Type, value: &Value, zone: &Arc<str>) -> Result<ScalarValue> {
+fn to_datafusion(of: Type, value: &Value, zone: &Arc<str>) -> Result<ScalarValue> {
     let present = Some(value).filter(|value| !value.is_null());
     Ok(match of {
         Type::Unknown if value.is_null() => ScalarValue::Null,

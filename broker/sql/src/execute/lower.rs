@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
 };
 use values::{Type, Value};
 
-use super::aggregate::Rowwise;
+use super::aggregate::RowwiseAgg;
 use super::lower_scalar::{Lowering, column, name};
 use super::{FIRST, arrays, window_guard};
 use crate::Result;
@@ -33,7 +33,7 @@ impl Lowering<'_> {
         let input = |at: usize| self.relation(&relation.inputs[at]).map(LogicalPlanBuilder::new);
         let (scalars, columns) = (&relation.scalars[..], &relation.columns[..]);
         let plan = match &relation.op {
-            Op::Scan(table) => renamed(scan("t", table.clone())?, columns)?,
+            Op::Scan(table) => rename_columns(scan("t", table.clone())?, columns)?,
             Op::Values(rows) => self.values(*rows, scalars, columns)?,
             Op::Project => {
                 let computed = scalars
@@ -68,17 +68,17 @@ impl Lowering<'_> {
                     .unwrap_or(0),
                 self.runtime.row_count(&scalars[1], &self.parameters, "LIMIT")?,
             )?,
-            Op::Union => renamed(input(0)?, columns)?.union(renamed(input(1)?, columns)?.build()?)?,
+            Op::Union => rename_columns(input(0)?, columns)?.union(rename_columns(input(1)?, columns)?.build()?)?,
             Op::Recursive { table, is_distinct } => {
-                let step = renamed(input(1)?, columns)?.build()?;
-                renamed(input(0)?, columns)?.to_recursive_query(name(*table), step, *is_distinct)?
+                let step = rename_columns(input(1)?, columns)?.build()?;
+                rename_columns(input(0)?, columns)?.to_recursive_query(name(*table), step, *is_distinct)?
             }
             Op::WorkTable(table) => {
                 let fields = columns
                     .iter()
                     .map(|it| Field::new(name(it.id), arrays::layout(it.of), true));
                 let work_table = CteWorkTable::new(&name(*table), Arc::new(Schema::new(fields.collect::<Vec<_>>())));
-                renamed(scan(&name(*table), Arc::new(work_table))?, columns)?
+                rename_columns(scan(&name(*table), Arc::new(work_table))?, columns)?
             }
         };
         self.runtime.cancellation.check()?;
@@ -97,7 +97,7 @@ impl Lowering<'_> {
         };
         let rows = scalars.chunks(columns.len()).map(|row| row.iter().map(value).collect());
         let names: Vec<_> = columns.iter().map(|column| (name(column.id), column.of)).collect();
-        renamed(
+        rename_columns(
             scan("t", arrays::table(&names, &rows.collect::<Result<Vec<_>>>()?)?)?,
             columns,
         )
@@ -121,14 +121,14 @@ impl Lowering<'_> {
                     keys.push(column(output.id));
                     continue;
                 }
-                // Equal values can differ, as 1.0 and 1.00 do. The first represents its group.
+                // Equal values can have different representations, such as 1.0 and 1.00. A group keeps its first value.
                 _ => {
                     operands.computed.push(
                         self.scalar(&scalar.clone().comparable())?
                             .alias(format!("key{}", output.id)),
                     );
                     keys.push(ident(format!("key{}", output.id)));
-                    (&first, vec![scalar.clone(), Scalar::truth(true)])
+                    (&first, vec![scalar.clone(), Scalar::boolean(true)])
                 }
             };
             let (function, arguments, is_distinct) =
@@ -142,7 +142,7 @@ impl Lowering<'_> {
         if scalars.is_empty() {
             return Ok(LogicalPlanBuilder::empty(true));
         }
-        converted(input.project(operands.computed)?.aggregate(keys, calls)?, columns)
+        cast_columns(input.project(operands.computed)?.aggregate(keys, calls)?, columns)
     }
 
     fn window(&self, input: LogicalPlanBuilder, relation: &Relation) -> Result<LogicalPlanBuilder> {
@@ -194,7 +194,7 @@ impl Lowering<'_> {
                 self.runtime.cancellation.check()?;
                 plan.window([call])
             })?;
-        converted(plan, &relation.columns)
+        cast_columns(plan, &relation.columns)
     }
 
     /// DataFusion's function for a call, its arguments, and whether DataFusion applies `DISTINCT`.
@@ -211,7 +211,7 @@ impl Lowering<'_> {
         let filtered = |argument: &Scalar| argument.clone().only_if(filter.clone());
         let (function, arguments, is_distinct): (_, Vec<_>, _) = match &call.reducer {
             Reducer::Rowwise(aggregate) => {
-                let function = Rowwise::new(aggregate, call, scalars, returns, self.runtime).into_function();
+                let function = RowwiseAgg::new(aggregate, call, scalars, returns, self.runtime).into_function();
                 (
                     function.into(),
                     arguments.iter().map(filtered).chain([filter.clone()]).collect(),
@@ -255,7 +255,7 @@ impl Lowering<'_> {
     fn unnest(&self, input: LogicalPlanBuilder, relation: &Relation, is_outer: bool) -> Result<LogicalPlanBuilder> {
         let (kept, added) = relation.columns.split_at(relation.inputs[0].columns.len());
         let kept = kept.iter().map(|it| column(it.id));
-        // It replaces the column that numbers the rows, until the last projection.
+        // The list borrows the id of the ordinality column until the final projection.
         let rows = Column {
             id: added[added.len() - 1].id,
             of: Type::Record,
@@ -282,7 +282,7 @@ impl Lowering<'_> {
         Ok(plan.project(kept.chain(fields.collect::<Result<Vec<_>>>()?))?)
     }
 
-    /// A series of integers as a stream, so that its length needs no memory.
+    /// Streams an integer `generate_series` instead of materializing it.
     fn series(&self, relation: &Relation) -> Option<Result<LogicalPlanBuilder>> {
         let ([set], [value, number]) = (&relation.scalars[..], &relation.columns[..]) else {
             return None;
@@ -333,13 +333,13 @@ fn named(expression: Expr, output: &Column) -> Expr {
 }
 
 /// Renames a plan's columns by position.
-fn renamed(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBuilder> {
+fn rename_columns(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBuilder> {
     let present = plan.schema().columns().into_iter().map(Expr::Column);
     Ok(plan.project(present.zip(columns).map(|(it, output)| named(it, output)))?)
 }
 
-/// Selects these columns in their layouts. Some of DataFusion's functions return others, such as unsigned integers.
-fn converted(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBuilder> {
+/// Casts `columns` to their Arrow storage types, because DataFusion may return others, such as unsigned integers.
+fn cast_columns(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBuilder> {
     let each = columns
         .iter()
         .map(|it| Ok(named(column(it.id).cast_to(&arrays::layout(it.of), plan.schema())?, it)));

@@ -1,5 +1,5 @@
-//! Turns expressions into DataFusion's: natively where that gives the same result and lets it push a condition down or hash a
-//! join, otherwise as a [`Program`].
+//! Lowers expressions to DataFusion expressions. An expression is native if that gives the same result and enables
+//! pushdown or a hash join; otherwise it becomes a [`Program`].
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use super::{Runtime, arrays};
 use crate::Result;
 use crate::tree::{Comparison, Id, Kind, Op, Relation, Scalar, is_native};
 
-/// A longer list is not pushed down.
-const MAX_LIST: usize = 10_000;
+/// A longer `IN` list is not pushed down.
+const MAX_IN_LIST: usize = 10_000;
 /// DataFusion copies a literal for each row of a batch, without counting that memory.
 const MAX_LITERAL_BYTES: usize = 4_096;
-/// The same for a literal that is a whole column, of which a query can have hundreds.
+/// A lower limit for a literal that fills a whole column, because a query can have hundreds of columns.
 const MAX_COLUMN_LITERAL_BYTES: usize = 32;
-/// The optimizer substitutes a projection into the conditions above it, so they can grow exponentially with each further one.
+/// The optimizer inlines stacked projections into the filters above them, which can grow exponentially.
 const MAX_SUBSTITUTED_PROJECTIONS: usize = 2;
 
 pub(super) struct Lowering<'a> {
@@ -49,9 +49,9 @@ impl Lowering<'_> {
         })
     }
 
-    /// A column of a projection over `input`.
+    /// Lowers one column of a projection over `input`.
     pub(super) fn projected(&self, scalar: &Scalar, input: &Relation) -> Result<Expr> {
-        match scalar.operands.is_empty() || computing_projections(input) < MAX_SUBSTITUTED_PROJECTIONS {
+        match scalar.operands.is_empty() || projection_depth(input) < MAX_SUBSTITUTED_PROJECTIONS {
             true => self.column_value(scalar),
             false => Ok(Program::call(scalar, true, &self.parameters, self.runtime)),
         }
@@ -73,7 +73,7 @@ impl Lowering<'_> {
         ))
     }
 
-    /// The value of an expression that is the same for all rows, unless it fails: then only a row that needs it fails.
+    /// Evaluates an expression that is constant for all rows. An error is deferred until a row needs the value.
     fn constant(&self, scalar: &Scalar) -> Option<Value> {
         let varies = |kind: &Kind| match kind {
             Kind::Column(id) => !self.parameters.contains_key(id),
@@ -85,7 +85,7 @@ impl Lowering<'_> {
         is_constant.then(|| self.runtime.constant_with(scalar, &self.parameters).ok())?
     }
 
-    /// An expression that cannot fail, and needs no program.
+    /// Lowers to a native DataFusion expression, if there is an equivalent one that cannot fail.
     fn native(&self, scalar: &Scalar) -> Result<Option<Expr>> {
         if let Some(value) = self.constant(scalar) {
             return (value.size() <= MAX_LITERAL_BYTES)
@@ -108,7 +108,7 @@ impl Lowering<'_> {
         };
         match (&scalar.kind, operands) {
             (Kind::Column(id), _) => Ok(Some(column(*id))),
-            (Kind::Cast(modifiers), [value]) if modifiers.is_empty() && keeps_value(value.of, scalar.of) => {
+            (Kind::Cast(modifiers), [value]) if modifiers.is_empty() && is_noop_cast(value.of, scalar.of) => {
                 self.native(value)
             }
             (Kind::Compare(comparison), [left, _]) if is_native(left.of) => joined(operator(*comparison)),
@@ -121,7 +121,7 @@ impl Lowering<'_> {
                 .map(if *negated { Expr::is_not_null } else { Expr::is_null })),
             (Kind::In(_), [value, list]) if is_native(value.of) => match (self.native(value)?, self.constant(list)) {
                 (Some(native), Some(Value::Array(list)))
-                    if (1..=MAX_LIST).contains(&list.len()) && !list.contains(&Value::Null) =>
+                    if (1..=MAX_IN_LIST).contains(&list.len()) && !list.contains(&Value::Null) =>
                 {
                     let list = list.iter().map(|element| arrays::literal(value.of, element).map(lit));
                     Ok(Some(native.in_list(list.collect::<Result<_>>()?, false)))
@@ -146,13 +146,13 @@ impl Lowering<'_> {
     }
 }
 
-fn computing_projections(relation: &Relation) -> usize {
+fn projection_depth(relation: &Relation) -> usize {
     let computes =
         matches!(relation.op, Op::Project | Op::Aggregate) && relation.scalars.iter().any(|it| !it.operands.is_empty());
-    usize::from(computes) + relation.inputs.iter().map(computing_projections).max().unwrap_or(0)
+    usize::from(computes) + relation.inputs.iter().map(projection_depth).max().unwrap_or(0)
 }
 
-fn keeps_value(from: Type, to: Type) -> bool {
+fn is_noop_cast(from: Type, to: Type) -> bool {
     use Type::{Float4, Float8, Int2, Int4, Int8, Name, Text, Varchar};
     matches!(
         (from, to),
@@ -190,8 +190,8 @@ pub(super) fn guard_conditions(plan: LogicalPlan) -> Planned<LogicalPlan> {
 
 fn guard(condition: Expr) -> Planned<Expr> {
     let mut parts = split_conjunction_owned(condition);
-    parts.sort_by_cached_key(Program::last_in);
-    let programs = parts.split_off(parts.partition_point(|part| Program::last_in(part).is_none()));
+    parts.sort_by_cached_key(Program::max_number);
+    let programs = parts.split_off(parts.partition_point(|part| Program::max_number(part).is_none()));
     let mut steps = conjunction(parts).into_iter().chain(programs);
     let first = steps.next().unwrap_or(lit(true));
     steps.try_fold(first, |earlier, next| when(earlier, next).otherwise(lit(false)))

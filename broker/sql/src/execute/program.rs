@@ -1,4 +1,4 @@
-//! An expression as a DataFusion function of the columns that it uses.
+//! Wraps an interpreted expression as a DataFusion scalar UDF of the columns that it uses.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,18 +23,18 @@ pub(super) type Parameters = Arc<HashMap<Id, Value>>;
 
 pub(super) struct Program {
     scalar: Scalar,
-    /// The columns that its arguments are.
+    /// The column id of each argument.
     columns: Vec<Id>,
     parameters: Parameters,
     runtime: Arc<Runtime>,
-    /// Increases in the order in which the query states its conditions, inner queries first.
+    /// A sequence number that follows the order of the conditions in the query, inner queries first.
     number: usize,
     name: String,
     signature: Signature,
 }
 
 impl Program {
-    /// The optimizer neither copies nor moves a pinned program.
+    /// Wraps `scalar` in a UDF call. If `is_pinned`, the optimizer neither copies nor moves the call.
     pub(super) fn call(scalar: &Scalar, is_pinned: bool, parameters: &Parameters, runtime: &Arc<Runtime>) -> Expr {
         let columns: Vec<_> = scalar
             .columns()
@@ -50,7 +50,7 @@ impl Program {
         };
         let (arguments, number) = (
             columns.iter().map(|id| super::lower_scalar::column(*id)).collect(),
-            runtime.next_number(),
+            runtime.next_program_number(),
         );
         let program = Program {
             scalar: scalar.clone(),
@@ -65,7 +65,7 @@ impl Program {
     }
 
     /// The highest number among the programs in an expression.
-    pub(super) fn last_in(expression: &Expr) -> Option<usize> {
+    pub(super) fn max_number(expression: &Expr) -> Option<usize> {
         let mut last = None;
         _ = expression.apply(|part| {
             if let Expr::ScalarFunction(call) = part {
@@ -110,7 +110,7 @@ impl Program {
                 None,
             )?);
         }
-        self.runtime.keep_while_used(&results, memory);
+        self.runtime.attach_reservation(&results, memory);
         Ok(results)
     }
 

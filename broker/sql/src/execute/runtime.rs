@@ -1,4 +1,4 @@
-//! What all parts of one running query share.
+//! The execution context of one query.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -35,8 +35,8 @@ pub(crate) struct Runtime {
     pub(crate) cancellation: Cancellation,
     pub(super) copy_batch_rows: Arc<AtomicUsize>,
     memory: MemoryReservation,
-    computed: Mutex<Vec<(Weak<dyn Array>, MemoryReservation)>>,
-    numbers: AtomicUsize,
+    live_arrays: Mutex<Vec<(Weak<dyn Array>, MemoryReservation)>>,
+    program_count: AtomicUsize,
 }
 
 impl Runtime {
@@ -44,7 +44,7 @@ impl Runtime {
         let (environment, cancellation) = (job.shared.environment.clone(), job.cancellation.clone());
         let memory = MemoryConsumer::new("Values").register(&environment.memory_pool);
         let mut rules = PhysicalOptimizer::new().rules;
-        // These two substitute projections into conditions, even pinned ones, which can take exponential time.
+        // Remove two rules that inline projections, even pinned ones, into filters, which can take exponential time.
         let mut logical_rules = Optimizer::new().rules;
         logical_rules.retain(|rule| rule.name() != EliminateOuterJoin::new().name());
         rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
@@ -71,8 +71,8 @@ impl Runtime {
             cancellation,
             copy_batch_rows: job.copy_batch_rows.clone(),
             memory,
-            computed: Mutex::default(),
-            numbers: AtomicUsize::new(0),
+            live_arrays: Mutex::default(),
+            program_count: AtomicUsize::new(0),
         })
     }
 
@@ -93,17 +93,17 @@ impl Runtime {
         .relation(relation)?;
         // The analyzer is skipped: it would apply DataFusion's type coercions.
         let plan = self.state.optimizer().optimize(plan, &self.state, |_, _| {})?;
-        let plan = cancellable::joins(guard_conditions(pushdown::mark_tops(plan)?)?, &self.cancellation)?;
-        let steps = self
+        let plan = cancellable::wrap_joins(guard_conditions(pushdown::push_down_top_n(plan)?)?, &self.cancellation)?;
+        let physical = self
             .state
             .query_planner()
             .create_physical_plan(&plan, &self.state)
             .await?;
-        Ok(guard::add(steps, self)?)
+        Ok(guard::add_guards(physical, self)?)
     }
 
-    pub(crate) fn execute(&self, steps: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream> {
-        Ok(execute_stream(steps, self.state.task_ctx())?)
+    pub(crate) fn execute(&self, physical: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream> {
+        Ok(execute_stream(physical, self.state.task_ctx())?)
     }
 
     /// Evaluates an expression without columns.
@@ -126,7 +126,7 @@ impl Runtime {
     ) -> Result<Option<usize>> {
         match self.constant_with(scalar, parameters)? {
             Value::Int(count) if count < 0 => Err(Fault::Data.because(format!("{clause} must not be negative"))),
-            // The two are added.
+            // Clamp the value, so that `OFFSET` plus `LIMIT` cannot overflow.
             Value::Int(count) => Ok(Some(count.min(i64::MAX / 4) as usize)),
             _ => Ok(None),
         }
@@ -168,7 +168,7 @@ impl Runtime {
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(watched))
     }
 
-    /// For an operator with this batch size, or the default.
+    /// Returns a task context with this batch size, or with the default size if `None`.
     pub(super) fn context(&self, batch_rows: Option<usize>) -> Arc<TaskContext> {
         let context = TaskContext::from(&self.state);
         Arc::new(match batch_rows {
@@ -177,20 +177,20 @@ impl Runtime {
         })
     }
 
-    /// An empty reservation in the pool of all queries.
+    /// Returns an empty reservation in the shared query memory pool.
     pub(super) fn reservation(&self) -> MemoryReservation {
-        self.computed.lock().retain(|(array, _)| array.strong_count() > 0);
+        self.live_arrays.lock().retain(|(array, _)| array.strong_count() > 0);
         self.memory.new_empty()
     }
 
     /// Keeps the reservation for a computed array until the array is dropped.
-    pub(super) fn keep_while_used(&self, array: &ArrayRef, memory: MemoryReservation) {
+    pub(super) fn attach_reservation(&self, array: &ArrayRef, memory: MemoryReservation) {
         if memory.size() > 0 {
-            self.computed.lock().push((Arc::downgrade(array), memory));
+            self.live_arrays.lock().push((Arc::downgrade(array), memory));
         }
     }
 
-    pub(super) fn next_number(&self) -> usize {
-        self.numbers.fetch_add(1, Ordering::Relaxed)
+    pub(super) fn next_program_number(&self) -> usize {
+        self.program_count.fetch_add(1, Ordering::Relaxed)
     }
 }

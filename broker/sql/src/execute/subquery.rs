@@ -10,24 +10,24 @@ use values::Value;
 
 use super::inline::Interpreter;
 use super::{Runtime, arrays};
-use crate::tree::{Inline, Keyed, Mode, Subquery};
+use crate::tree::{Decorrelated, Inline, Mode, Subquery};
 use crate::{Error, Fault, Result};
 
-/// Results for further parameters are not cached.
+/// Limits the results that one subquery caches by parameter values.
 const MAX_CACHED_BYTES: usize = 4 << 20;
-/// Of a hash table entry, besides its key and rows.
+/// The overhead of a hash table entry, excluding its key and rows.
 const ENTRY_BYTES: usize = 64;
 
 type RowsByKey = HashMap<Vec<u8>, Vec<Value>>;
 
 #[derive(Default)]
 pub(crate) struct SubqueryResults {
-    /// The only result, or that for keys without rows.
+    /// The result of an uncorrelated subquery, or the result for a key that matches no rows.
     default: OnceLock<(Value, MemoryReservation)>,
     by_key: OnceLock<(RowsByKey, MemoryReservation)>,
     keyed_failed: OnceLock<()>,
     inline_failed: OnceLock<()>,
-    /// With their total size.
+    /// Cached results by encoded parameter values, and their total size in bytes.
     by_parameters: Mutex<(HashMap<Vec<u8>, Value>, usize)>,
 }
 
@@ -99,7 +99,7 @@ impl Subquery {
         let (mut rows, memory) = (Vec::new(), runtime.reservation());
         let mut add = |row| {
             let row = self.element(row);
-            // `IN` also keeps each element's key.
+            // Reserve twice the size, because `IN` also keeps each element's key.
             memory.try_grow(2 * row.size())?;
             rows.push(row);
             Ok(rows.len() < self.rows_needed())
@@ -117,7 +117,7 @@ impl Subquery {
         Ok((self.combine(rows)?, memory))
     }
 
-    fn run_keyed(&self, keyed: &Keyed, runtime: &Arc<Runtime>) -> Result<(RowsByKey, MemoryReservation)> {
+    fn run_keyed(&self, keyed: &Decorrelated, runtime: &Arc<Runtime>) -> Result<(RowsByKey, MemoryReservation)> {
         let (mut groups, memory) = (HashMap::<_, Vec<_>>::new(), runtime.reservation());
         let width = self.relation.columns.len();
         assert_eq!(
@@ -176,7 +176,7 @@ impl Subquery {
     }
 }
 
-/// Whether rows that no outer row needs may have caused this error. If so, the form that read them is given up.
+/// Whether the error may come from rows that no outer row needs. If so, disables the strategy that read them.
 fn falls_back(error: &Error, has_failed: &OnceLock<()>) -> bool {
     let may_be_spurious = matches!(error.fault, Fault::Data | Fault::Memory);
     if may_be_spurious {

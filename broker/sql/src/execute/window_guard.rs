@@ -1,4 +1,4 @@
-//! Counts the results of a window function as memory, and checks for cancellation at each row. DataFusion does neither.
+//! Adds memory accounting and per-row cancellation checks to window functions. DataFusion has neither.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::Runtime;
 use crate::cancellation::Cancellation;
 use crate::tree::{Shared, WindowCall};
 
-/// A function, or its state for one partition.
+/// Wraps a window function, or its state for one partition.
 #[derive(Debug)]
 struct Guarded<T> {
     inner: T,
@@ -43,18 +43,18 @@ pub(super) fn add(
     };
     match function {
         WindowFunctionDefinition::AggregateUDF(it) => {
-            Arc::new(AggregateUDF::from(Shared(Arc::new(guard.around(it))))).into()
+            Arc::new(AggregateUDF::from(Shared(Arc::new(guard.wrap(it))))).into()
         }
         WindowFunctionDefinition::WindowUDF(it) if it.name().ends_with("_value") || call.ignores_nulls => {
-            Arc::new(WindowUDF::from(Shared(Arc::new(guard.around(it))))).into()
+            Arc::new(WindowUDF::from(Shared(Arc::new(guard.wrap(it))))).into()
         }
-        // The others take constant time per row, and return no value twice.
+        // The other functions need no guard: they take constant time per row and never duplicate a value.
         WindowFunctionDefinition::WindowUDF(_) => function,
     }
 }
 
 impl<T> Guarded<T> {
-    fn around<U>(&self, inner: U) -> Guarded<U> {
+    fn wrap<U>(&self, inner: U) -> Guarded<U> {
         Guarded {
             inner,
             cancellation: self.cancellation.clone(),
@@ -63,7 +63,7 @@ impl<T> Guarded<T> {
         }
     }
 
-    fn counted(&self, result: ScalarValue, copies: usize) -> Planned<ScalarValue> {
+    fn reserve_result(&self, result: ScalarValue, copies: usize) -> Planned<ScalarValue> {
         self.cancellation.check()?;
         if matches!(result, ScalarValue::Utf8(_) | ScalarValue::Binary(_)) {
             self.results
@@ -95,11 +95,11 @@ impl AggregateUDFImpl for Shared<Guarded<Arc<AggregateUDF>>> {
     }
 
     fn accumulator(&self, arguments: AccumulatorArgs<'_>) -> Planned<Box<dyn Accumulator>> {
-        Ok(Box::new(self.around(self.inner.accumulator(arguments)?)))
+        Ok(Box::new(self.wrap(self.inner.accumulator(arguments)?)))
     }
 
     fn create_sliding_accumulator(&self, arguments: AccumulatorArgs<'_>) -> Planned<Box<dyn Accumulator>> {
-        Ok(Box::new(self.around(self.inner.create_sliding_accumulator(arguments)?)))
+        Ok(Box::new(self.wrap(self.inner.create_sliding_accumulator(arguments)?)))
     }
 }
 
@@ -119,7 +119,7 @@ impl Accumulator for Guarded<Box<dyn Accumulator>> {
 
     fn evaluate(&mut self) -> Planned<ScalarValue> {
         let (result, copies) = (self.inner.evaluate()?, self.copies.as_mut().map_or(1, std::mem::take));
-        self.counted(result, copies)
+        self.reserve_result(result, copies)
     }
 
     fn size(&self) -> usize {
@@ -153,16 +153,14 @@ impl WindowUDFImpl for Shared<Guarded<Arc<WindowUDF>>> {
     }
 
     fn partition_evaluator(&self, arguments: PartitionEvaluatorArgs<'_>) -> Planned<Box<dyn PartitionEvaluator>> {
-        Ok(Box::new(
-            self.around(self.inner.partition_evaluator_factory(arguments)?),
-        ))
+        Ok(Box::new(self.wrap(self.inner.partition_evaluator_factory(arguments)?)))
     }
 }
 
 impl PartitionEvaluator for Guarded<Box<dyn PartitionEvaluator>> {
     fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> Planned<ScalarValue> {
         let result = self.inner.evaluate(values, range)?;
-        self.counted(result, 1)
+        self.reserve_result(result, 1)
     }
 
     fn memoize(&mut self, state: &mut WindowAggState) -> Planned<()> {

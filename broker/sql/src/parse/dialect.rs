@@ -14,7 +14,7 @@ use crate::cancellation::Cancellation;
 #[derive(Debug)]
 pub(super) struct Postgres {
     pub(super) base: PostgreSqlDialect,
-    /// Also reads the forms of DataFusion that conflict with PostgreSQL's.
+    /// Whether to also accept DataFusion syntax that conflicts with PostgreSQL's.
     pub(super) is_extended: bool,
     pub(super) cancellation: Cancellation,
 }
@@ -72,7 +72,7 @@ impl Dialect for Postgres {
             | ExclamationMarkDoubleTildeAsterisk => Some(Ok(self.prec_value(Precedence::PgOther))),
             Token::Assignment => Some(Ok(self.prec_unknown())),
             token if is_word(token, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
-            // Operators of other dialects, and aliases here.
+            // These words are operators in other dialects, but column aliases in PostgreSQL.
             Token::Word(word)
                 if !self.is_extended
                     && matches!(
@@ -87,7 +87,7 @@ impl Dialect for Postgres {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        // The parser backtracks after every other error, which can take exponential time.
+        // Abort with the recursion error: the parser backtracks after any other error, which can take exponential time.
         if self.cancellation.is_requested() {
             return Some(Err(ParserError::RecursionLimitExceeded));
         }
@@ -116,7 +116,7 @@ impl Dialect for Postgres {
             _ if is_word(first, "values") && *second == Token::LParen => {
                 return Some(parser.parse_query().map(Expr::Subquery));
             }
-            // The default takes EXISTS as the whole operand.
+            // By default, sqlparser would end the operand of NOT after `EXISTS (...)`.
             _ if is_word(first, "not") && is_word(second, "exists") => {
                 (UnaryOperator::Not, self.prec_value(Precedence::UnaryNot))
             }

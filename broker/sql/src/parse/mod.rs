@@ -15,19 +15,19 @@ use crate::bind::Dialect;
 use crate::cancellation::Cancellation;
 use crate::{Error, Fault, Result};
 
-/// Of parentheses and subqueries.
+/// The maximum nesting of parentheses and subqueries.
 const MAX_NESTING: usize = 50;
-/// Of an expression. Planning time grows with it.
+/// The maximum depth of an expression, which bounds planning time.
 const MAX_DEPTH: usize = 200;
-/// Tables and subqueries in all `FROM` clauses.
+/// The maximum number of tables and subqueries in all `FROM` clauses.
 const MAX_RELATIONS: usize = 100;
 
-/// What must be known before the query's tables are opened.
+/// The names and literals in a query, collected before its tables are opened.
 #[derive(Debug, Default)]
-pub(crate) struct Mentions {
+pub(crate) struct References {
     /// Every dotted name and its suffixes, in lower case. They may be nested fields.
     pub(crate) paths: HashSet<String>,
-    /// Strings and numbers. They may name topics in a catalog query.
+    /// String and numeric literals, which may identify topics in a catalog query.
     pub(crate) literals: HashSet<String>,
     relations: usize,
     depth: usize,
@@ -37,7 +37,7 @@ pub(crate) fn parse(
     tokens: &[TokenWithSpan],
     dialect: Dialect,
     cancellation: &Cancellation,
-) -> Result<(Box<Query>, Mentions)> {
+) -> Result<(Box<Query>, References)> {
     let dialect = dialect::Postgres {
         base: PostgreSqlDialect {},
         is_extended: dialect == Dialect::DataFusion,
@@ -48,14 +48,14 @@ pub(crate) fn parse(
         .with_tokens_with_locations(tokens::rewrite(tokens)?);
     let query = parser.parse_query()?;
     parser.expect_token(&Token::EOF)?;
-    let mut mentions = Mentions::default();
+    let mut references = References::default();
     query
-        .visit(&mut mentions)
+        .visit(&mut references)
         .break_value()
-        .map_or(Ok((query, mentions)), Err)
+        .map_or(Ok((query, references)), Err)
 }
 
-impl Mentions {
+impl References {
     fn add_path<'i>(&mut self, path: impl IntoIterator<Item = &'i Ident>) {
         let parts: Vec<_> = path.into_iter().map(|part| part.value.to_lowercase()).collect();
         self.paths
@@ -63,7 +63,7 @@ impl Mentions {
     }
 }
 
-impl Visitor for Mentions {
+impl Visitor for References {
     type Break = Error;
 
     fn pre_visit_table_factor(&mut self, _: &TableFactor) -> ControlFlow<Error> {

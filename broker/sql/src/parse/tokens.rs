@@ -1,4 +1,4 @@
-//! Rewrites the forms that sqlparser misreads into equivalent ones.
+//! Rewrites token sequences that sqlparser parses incorrectly into equivalent ones.
 
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -18,7 +18,7 @@ pub(super) fn rewrite(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
         let mut push = |token| all.push(TokenWithSpan::new(token, next.span));
         let mut length = 1;
         match &next.token {
-            // Such an operator cannot end in a sign: `a>=-1`.
+            // Split a trailing sign off the operator, as PostgreSQL does in `a>=-1`.
             Token::CustomBinaryOperator(symbol)
                 if symbol.ends_with(['+', '-'])
                     && !symbol.contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?']) =>
@@ -32,7 +32,7 @@ pub(super) fn rewrite(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                     .filter(|part| !matches!(part, Token::Whitespace(_)))
                     .for_each(push);
             }
-            // `trim(leading from x)`
+            // Insert the default character into `trim(leading from x)`.
             token
                 if at >= 3
                     && is_at(at, &["from"])
@@ -43,12 +43,12 @@ pub(super) fn rewrite(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                     .into_iter()
                     .for_each(push);
             }
-            // Here it is a column.
+            // In PostgreSQL, `top` is an identifier, not a keyword.
             Token::Word(word) if is_at(at, &["top"]) => push(Token::Word(Word {
                 keyword: Keyword::NoKeyword,
                 ..word.clone()
             })),
-            // No table inherits from another.
+            // Drop `ONLY`, because there is no table inheritance.
             _ if at >= 1 && is_at(at, &["only"]) && is_at(at - 1, &["from", "join"]) => {}
             _ if is_at(at, &["between"]) && is_at(at + 1, &["symmetric"]) => {
                 return Err(Fault::Unsupported.because("BETWEEN SYMMETRIC is not supported; use least and greatest"));

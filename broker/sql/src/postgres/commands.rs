@@ -12,7 +12,7 @@ use crate::{Fault, Result};
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
     pub(super) fn command(&mut self, command: &Command) -> Result<()> {
         if !command.is_allowed_after_failure() {
-            self.transaction.enter(now())?;
+            self.transaction.start_statement(now())?;
         }
         let is_in_block = self.transaction.status() != Status::Idle;
         let tag = match command {
@@ -45,7 +45,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
                 }
                 if has_committed { "COMMIT" } else { "ROLLBACK" }
             }
-            Command::Savepoint(name) => self.transaction.save(name).map(|()| "SAVEPOINT")?,
+            Command::Savepoint(name) => self.transaction.add_savepoint(name).map(|()| "SAVEPOINT")?,
             Command::Release(name) => self.transaction.release(name).map(|()| "RELEASE")?,
             Command::RollbackTo(name) => self.transaction.roll_back_to(name).map(|()| "ROLLBACK")?,
             Command::Deallocate(Some(name)) => {
@@ -73,15 +73,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
                 self.portals.clear();
                 "DISCARD ALL"
             }
-            Command::Nothing(tag) => tag,
+            Command::NoOp(tag) => tag,
         };
-        self.line.complete(tag);
+        self.conn.complete(tag);
         Ok(())
     }
 
     fn warn(&mut self, code: &'static str, message: &str) {
         if self.transaction.settings().get("client_min_messages") != Ok("error") {
-            self.line.warn(&Fault::Invalid.with_code(code, message));
+            self.conn.warn(&Fault::Invalid.with_code(code, message));
         }
     }
 }

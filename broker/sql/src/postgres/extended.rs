@@ -1,6 +1,6 @@
-//! Statements that are prepared, bound to values, and carried out in steps.
+//! The extended query protocol: `Parse`, `Bind`, `Describe`, `Execute` and `Close`.
 //!
-//! Each run is planned anew, with its values in place: so they reach the indexes, and rules and columns are those of now.
+//! Each execution is replanned with its parameter values, so it can use indexes and sees current ACLs and columns.
 
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{
@@ -16,28 +16,28 @@ use crate::job::ResultHeader;
 use crate::statement::{Parameter, Statement};
 use crate::{Error, Fault, Result};
 
-/// Of a session: its prepared statements, its portals, and the bytes of either.
+/// Per-session limits. `MAX_BYTES` applies to prepared statements and portals separately.
 const MAX_PREPARED: usize = 2_000;
 const MAX_PORTALS: usize = 64;
 const MAX_BYTES: usize = 16 << 20;
 
 pub(super) struct Prepared {
-    /// Nothing where its text was empty.
+    /// `None` for an empty query string.
     statement: Option<Statement>,
-    /// The types of its parameters; 0 where that is not known.
+    /// The type OID of each parameter, or 0 if unspecified.
     oids: Vec<u32>,
-    /// The types of the columns, as the client was last told them.
-    told: Option<Vec<Type>>,
+    /// The column types last described to the client.
+    described: Option<Vec<Type>>,
     bytes: usize,
 }
 
 pub(super) struct Portal {
     statement: Option<Statement>,
-    /// The name of what it was made of.
+    /// The name of the prepared statement that this portal was bound from.
     prepared: String,
     formats: Vec<bool>,
-    told: Option<Vec<Type>>,
-    answer: Option<OpenResult>,
+    described: Option<Vec<Type>>,
+    result: Option<OpenResult>,
     bytes: usize,
 }
 
@@ -52,16 +52,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         for oid in oids.iter_mut().filter(|oid| **oid == Type::Unknown.oid()) {
             *oid = 0;
         }
-        let mut statements = Statement::read(&text)?;
+        let mut statements = Statement::split(&text)?;
         if statements.len() > 1 {
             return Err(Fault::Syntax.because("cannot insert multiple commands into a prepared statement"));
         }
         let statement = statements.pop();
         if let Some(Statement::Query(query)) = &statement {
-            oids.resize(oids.len().max(query.parameters()), 0);
+            oids.resize(oids.len().max(query.parameter_count()), 0);
         }
         let bytes = name.len() + text.len() + 4 * oids.len() + size(statement.as_ref());
-        check_room(
+        check_limits(
             "prepared statements",
             MAX_PREPARED,
             bytes,
@@ -70,16 +70,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let prepared = Prepared {
             statement,
             oids,
-            told: None,
+            described: None,
             bytes,
         };
         self.prepared.insert(name, prepared);
-        self.line.write(ParseComplete::new());
+        self.conn.write(ParseComplete::new());
         Ok(())
     }
 
     pub(super) fn bind(&mut self, message: Bind) -> Result<()> {
-        let (name, of) = (
+        let (name, statement_name) = (
             message.portal_name.unwrap_or_default(),
             message.statement_name.unwrap_or_default(),
         );
@@ -90,14 +90,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         } else if self.portals.contains_key(&name) {
             return Err(Fault::Invalid.with_code("42P03", format!("portal \"{name}\" already exists")));
         }
-        let prepared = self.prepared.get(&of).ok_or_else(|| missing_statement(&of))?;
+        let prepared = self
+            .prepared
+            .get(&statement_name)
+            .ok_or_else(|| missing_statement(&statement_name))?;
         if prepared.oids.len() != values.len() {
             let (required, supplied) = (prepared.oids.len(), values.len());
             let problem = format!("the statement requires {required} parameters, but {supplied} were supplied");
             return Err(Fault::Invalid.with_code("08P01", problem));
         }
         check_formats(&given, values.len(), "parameters")?;
-        // As text, a value of an unsupported type is an untyped literal.
+        // In text format, a parameter of an unsupported type is treated as an untyped literal.
         for (at, oid) in prepared.oids.iter().enumerate() {
             if *oid != 0 && type_of(*oid) == Type::Unknown && is_binary(&given, at) && values[at].is_some() {
                 return Err(Fault::Unsupported.because(format!("send parameters of the type with OID {oid} as text")));
@@ -112,41 +115,41 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
                     is_binary: is_binary(&given, at),
                     is_unbound: false,
                 });
-                Some(Statement::Query(query.bound(values.collect())?))
+                Some(Statement::Query(query.with_parameters(values.collect())?))
             }
             other => other.clone(),
         };
         let bytes = name.len() + prepared.bytes + formats.len() + size(statement.as_ref());
-        check_room("portals", MAX_PORTALS, bytes, self.portals.values().map(|it| it.bytes))?;
+        check_limits("portals", MAX_PORTALS, bytes, self.portals.values().map(|it| it.bytes))?;
         let portal = Portal {
             statement,
-            prepared: of,
+            prepared: statement_name,
             formats,
-            told: prepared.told.clone(),
-            answer: None,
+            described: prepared.described.clone(),
+            result: None,
             bytes,
         };
         self.portals.insert(name, portal);
-        self.line.write(BindComplete::new());
+        self.conn.write(BindComplete::new());
         Ok(())
     }
 
     pub(super) async fn describe(&mut self, message: Describe) -> Result<()> {
         let name = message.name.unwrap_or_default();
         if is_statement(message.target_type)? {
-            let head = self.find_types(&name).await?;
+            let header = self.infer_types(&name).await?;
             let prepared = self.prepared.get_mut(&name).ok_or_else(|| missing_statement(&name))?;
-            prepared.told = head.as_ref().map(|head| head.types.clone());
-            self.line.write(ParameterDescription::new(prepared.oids.clone()));
-            self.tell(head.as_ref(), &[]);
+            prepared.described = header.as_ref().map(|header| header.types.clone());
+            self.conn.write(ParameterDescription::new(prepared.oids.clone()));
+            self.describe_rows(header.as_ref(), &[]);
             return Ok(());
         }
-        let mut portal = self.open(&name).await?;
-        let head = portal.answer.as_ref().map(|answer| &answer.head);
-        self.tell(head, &portal.formats);
-        portal.told = head.map(|head| head.types.clone());
+        let mut portal = self.take_portal(&name).await?;
+        let header = portal.result.as_ref().map(|result| &result.header);
+        self.describe_rows(header, &portal.formats);
+        portal.described = header.map(|header| header.types.clone());
         if let Some(prepared) = self.prepared.get_mut(&portal.prepared) {
-            prepared.told.clone_from(&portal.told);
+            prepared.described.clone_from(&portal.described);
         }
         self.portals.insert(name, portal);
         Ok(())
@@ -154,17 +157,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
 
     pub(super) async fn execute(&mut self, message: Execute) -> Result<()> {
         let name = message.name.unwrap_or_default();
-        let most = usize::try_from(message.max_rows).ok().filter(|most| *most > 0);
-        let mut portal = self.open(&name).await?;
-        match (&mut portal.answer, &portal.statement) {
-            (Some(answer), _) if portal.told.as_ref().is_some_and(|told| *told != answer.head.types) => {
+        let max_rows = usize::try_from(message.max_rows).ok().filter(|max_rows| *max_rows > 0);
+        let mut portal = self.take_portal(&name).await?;
+        match (&mut portal.result, &portal.statement) {
+            (Some(result), _)
+                if portal
+                    .described
+                    .as_ref()
+                    .is_some_and(|described| *described != result.header.types) =>
+            {
                 let problem =
                     "cached plan must not change result type: the columns have changed; prepare the statement again";
                 return Err(Fault::Changed.because(problem));
             }
-            (Some(answer), _) => self.send(answer, most.unwrap_or(usize::MAX)).await?,
+            (Some(result), _) => self.send_rows(result, max_rows.unwrap_or(usize::MAX)).await?,
             (None, Some(Statement::Command(command))) => self.command(command)?,
-            (None, _) => self.line.write(EmptyQueryResponse::new()),
+            (None, _) => self.conn.write(EmptyQueryResponse::new()),
         }
         self.portals.insert(name, portal);
         Ok(())
@@ -176,24 +184,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             true => drop(self.prepared.remove(&name)),
             false => drop(self.portals.remove(&name)),
         }
-        self.line.write(CloseComplete::new());
+        self.conn.write(CloseComplete::new());
         Ok(())
     }
 
-    /// Takes a portal out, with its query begun. One that fails is not put back.
-    async fn open(&mut self, name: &str) -> Result<Portal> {
+    /// Removes a portal from the session and starts its query. The caller reinserts the portal unless it fails.
+    async fn take_portal(&mut self, name: &str) -> Result<Portal> {
         let mut portal = self.portals.remove(name).ok_or_else(|| missing_portal(name))?;
-        if let (Some(Statement::Query(query)), None) = (&portal.statement, &portal.answer) {
-            let form = RowFormat::Postgres(portal.formats.clone());
-            let answer = self.begin(query.clone(), Some(form)).await?;
-            check_formats(&portal.formats, answer.head.types.len(), "columns")?;
-            portal.answer = Some(answer);
+        if let (Some(Statement::Query(query)), None) = (&portal.statement, &portal.result) {
+            let format = RowFormat::Postgres(portal.formats.clone());
+            let result = self.start_query(query.clone(), Some(format)).await?;
+            check_formats(&portal.formats, result.header.types.len(), "columns")?;
+            portal.result = Some(result);
         }
         Ok(portal)
     }
 
-    /// Gives the parameters of a statement the types that the client has left open, and says what its columns are.
-    async fn find_types(&mut self, name: &str) -> Result<Option<ResultHeader>> {
+    /// Infers a statement's unspecified parameter types, and returns its result header.
+    async fn infer_types(&mut self, name: &str) -> Result<Option<ResultHeader>> {
         let prepared = self.prepared.get(name).ok_or_else(|| missing_statement(name))?;
         let Some(Statement::Query(query)) = &prepared.statement else {
             return Ok(None);
@@ -204,19 +212,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             is_binary: false,
             is_unbound: true,
         };
-        let query = query.bound(prepared.oids.iter().map(unbound).collect())?;
-        let head = self.begin(query, None).await?.head;
+        let query = query.with_parameters(prepared.oids.iter().map(unbound).collect())?;
+        let header = self.start_query(query, None).await?.header;
         let oids = self.prepared.get_mut(name).into_iter().flat_map(|it| &mut it.oids);
-        for (place, oid) in oids.enumerate().filter(|(_, oid)| **oid == 0) {
-            *oid = head.parameters.get(place).unwrap_or(&Type::Text).oid();
+        for (index, oid) in oids.enumerate().filter(|(_, oid)| **oid == 0) {
+            *oid = header.parameters.get(index).unwrap_or(&Type::Text).oid();
         }
-        Ok(Some(head))
+        Ok(Some(header))
     }
 
-    fn tell(&mut self, head: Option<&ResultHeader>, formats: &[bool]) {
-        match head {
-            Some(head) => self.line.describe(head, formats),
-            None => self.line.write(NoData::new()),
+    fn describe_rows(&mut self, header: Option<&ResultHeader>, formats: &[bool]) {
+        match header {
+            Some(header) => self.conn.describe(header, formats),
+            None => self.conn.write(NoData::new()),
         }
     }
 }
@@ -232,11 +240,11 @@ fn size(statement: Option<&Statement>) -> usize {
     }
 }
 
-fn check_room(what: &str, most: usize, bytes: usize, kept: impl ExactSizeIterator<Item = usize>) -> Result<()> {
-    match kept.len() < most && bytes + kept.sum::<usize>() <= MAX_BYTES {
+fn check_limits(what: &str, max: usize, bytes: usize, sizes: impl ExactSizeIterator<Item = usize>) -> Result<()> {
+    match sizes.len() < max && bytes + sizes.sum::<usize>() <= MAX_BYTES {
         true => Ok(()),
         false => Err(Fault::TooLarge.because(format!(
-            "too many {what}: a session can keep {most}, totaling {MAX_BYTES} bytes; close some"
+            "too many {what}: a session can keep {max}, totaling {MAX_BYTES} bytes; close some"
         ))),
     }
 }

@@ -1,7 +1,7 @@
-//! PostgreSQL's protocol, version 3.0, from the end of the login on.
+//! The PostgreSQL wire protocol, version 3.0, after authentication.
 //!
-//! `wire` reads and writes messages, `session` runs queries, `commands` runs the other statements, and `extended` keeps those that are
-//! prepared and bound.
+//! `wire` reads and writes messages, `session` runs queries, `commands` runs utility statements, and `extended` manages
+//! prepared statements and portals.
 
 mod commands;
 mod extended;
@@ -22,37 +22,37 @@ use crate::settings::Settings;
 use crate::{Engine, Fault, Source};
 use session::Session;
 
-/// What a client calls off its query with: its session's number, and a secret.
+/// The key of a `CancelRequest`: the session's process id and a secret.
 pub type Key = [u8; 8];
 
-/// The sessions, to be told that their queries are called off.
+/// The cancellation channel of each open session.
 pub(crate) type Sessions = Mutex<HashMap<Key, watch::Sender<()>>>;
 
-/// Serves a client that is let in, and has begun with these settings, until it leaves or is silent for `idle`.
+/// Serves an authenticated client with these startup `parameters`, until it disconnects or is idle for `idle`.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send>(
     engine: &Engine,
     stream: S,
     source: Arc<dyn Source>,
-    asked: &[(String, String)],
+    parameters: &[(String, String)],
     idle: Option<Duration>,
 ) {
     let (number, (sender, cancelled)) = (rand::random::<u64>() >> 1, watch::channel(()));
-    let known = SessionGuard(engine, number.to_be_bytes());
-    engine.sessions.lock().insert(known.1, sender);
+    let guard = SessionGuard(engine, number.to_be_bytes());
+    engine.sessions.lock().insert(guard.1, sender);
     let mut settings = Settings::default();
-    settings.session = (number >> 32) as i32;
+    settings.backend_pid = (number >> 32) as i32;
     settings.user = source.user();
-    let warnings = startup::apply(&mut settings, asked);
+    let warnings = startup::apply(&mut settings, parameters);
     let mut session = Session::new(engine, stream, source, settings, cancelled);
-    if let Err(error) = session.run(known.1, &warnings, idle).await
+    if let Err(error) = session.run(guard.1, &warnings, idle).await
         && error.fault != Fault::Ended
     {
-        session.line.refuse("FATAL", &error);
-        let _ = session.line.flush().await;
+        session.conn.write_error("FATAL", &error);
+        let _ = session.conn.flush().await;
     }
 }
 
-/// Calls off what the session with this key waits for, if there is one.
+/// Cancels the running query of the session with this key, if any.
 pub fn cancel(engine: &Engine, key: Key) {
     if let Some(session) = engine.sessions.lock().get(&key) {
         session.send_replace(());

@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use super::Key;
 use super::extended::{Portal, Prepared};
 use super::transaction::{Status, Transaction};
-use super::wire::{Connection, Frame, string};
+use super::wire::{Connection, Frame, replace_nul};
 use crate::encode::RowFormat;
-use crate::engine::Running;
+use crate::engine::RunningQuery;
 use crate::job::{ResultHeader, Rows};
 use crate::plan::now;
 use crate::settings::{Change, Settings};
@@ -25,7 +25,7 @@ use crate::statement::{Query, Statement};
 use crate::{Engine, Error, Fault, Result, Source};
 
 pub(super) struct Session<'e, S> {
-    pub(super) line: Connection<S>,
+    pub(super) conn: Connection<S>,
     pub(super) prepared: HashMap<String, Prepared>,
     pub(super) portals: HashMap<String, Portal>,
     engine: &'e Engine,
@@ -33,18 +33,18 @@ pub(super) struct Session<'e, S> {
     cancelled: watch::Receiver<()>,
     pub(super) transaction: Transaction,
     /// The settings as they were last reported to the client.
-    told: Option<Settings>,
+    reported: Option<Settings>,
 }
 
 /// A result whose rows are being sent to the client.
 pub(super) struct OpenResult {
-    pub(super) head: ResultHeader,
-    running: Running,
-    /// Rows, and how many of them are sent.
-    rest: Option<(Rows, usize)>,
+    pub(super) header: ResultHeader,
+    running: RunningQuery,
+    /// The current chunk, and how many of its rows have been sent.
+    pending: Option<(Rows, usize)>,
     has_ended: bool,
     tag: Option<&'static str>,
-    requested: Arc<Mutex<Vec<Change>>>,
+    config_changes: Arc<Mutex<Vec<Change>>>,
 }
 
 impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
@@ -56,77 +56,77 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         cancelled: watch::Receiver<()>,
     ) -> Self {
         Session {
-            line: Connection::new(stream),
+            conn: Connection::new(stream),
             prepared: HashMap::new(),
             portals: HashMap::new(),
             engine,
             source,
             cancelled,
             transaction: Transaction::new(settings),
-            told: None,
+            reported: None,
         }
     }
 
-    /// Answers messages until the client leaves, or something ends the connection. `warnings` are about its startup settings.
+    /// Handles messages until a disconnect or a fatal error. `warnings` are about the startup parameters.
     pub(super) async fn run(&mut self, key: Key, warnings: &[Error], idle: Option<Duration>) -> Result<()> {
-        self.line.write(Authentication::Ok);
-        warnings.iter().for_each(|warning| self.line.warn(warning));
+        self.conn.write(Authentication::Ok);
+        warnings.iter().for_each(|warning| self.conn.warn(warning));
         let key = i64::from_be_bytes(key);
-        self.line
+        self.conn
             .write(BackendKeyData::new((key >> 32) as i32, SecretKey::I32(key as i32)));
-        self.ready();
-        // After an error all up to the next Sync is passed over.
+        self.ready_for_query();
+        // After an error, skip all messages until the next Sync.
         let mut has_failed = false;
         loop {
-            let (limit, silent) = self.idle_limit(idle);
-            let read = tokio::time::timeout(limit, self.line.read()).await;
-            let frame = read.map_err(|_| silent())??;
-            let letter = frame.letter();
-            let done = match letter {
+            let (limit, idle_error) = self.idle_timeout(idle);
+            let read = tokio::time::timeout(limit, self.conn.read()).await;
+            let frame = read.map_err(|_| idle_error())??;
+            let tag = frame.tag();
+            let result = match tag {
                 b'X' => return Ok(()),
                 b'S' => Ok(()),
                 _ if has_failed => continue,
-                _ => self.answer(frame).await,
+                _ => self.handle_message(frame).await,
             };
-            match done {
+            match result {
                 Err(error) if matches!(error.fault, Fault::Ended | Fault::Protocol) => return Err(error),
                 Err(error) => {
-                    self.line.refuse("ERROR", &error);
+                    self.conn.write_error("ERROR", &error);
                     has_failed = true;
                     self.transaction.fail();
                 }
                 Ok(()) => {}
             }
-            if matches!(letter, b'Q' | b'S') {
+            if matches!(tag, b'Q' | b'S') {
                 has_failed = false;
-                self.ready();
+                self.ready_for_query();
             }
         }
     }
 
-    async fn answer(&mut self, frame: Frame) -> Result<()> {
-        let letter = frame.letter();
+    async fn handle_message(&mut self, frame: Frame) -> Result<()> {
+        let tag = frame.tag();
         match frame.decode()? {
-            Request::Query(message) => self.simple(&message.query).await,
+            Request::Query(message) => self.simple_query(&message.query).await,
             Request::Parse(message) => self.parse(message),
             Request::Bind(message) => self.bind(message),
             Request::Describe(message) => self.describe(message).await,
             Request::Execute(message) => self.execute(message).await,
             Request::Close(message) => self.close(message),
-            Request::Flush(_) => self.line.flush().await,
-            _ => Err(Fault::Protocol.because(format!("unsupported message type '{}'", letter.escape_ascii()))),
+            Request::Flush(_) => self.conn.flush().await,
+            _ => Err(Fault::Protocol.because(format!("unsupported message type '{}'", tag.escape_ascii()))),
         }
     }
 
-    /// How long the client may be silent, and the error after that.
-    fn idle_limit(&self, idle: Option<Duration>) -> (Duration, impl FnOnce() -> Error + use<S>) {
+    /// Returns the idle timeout and the error to report when it expires.
+    fn idle_timeout(&self, idle: Option<Duration>) -> (Duration, impl FnOnce() -> Error + use<S>) {
         let (setting, code) = match self.transaction.status() {
             Status::Idle => ("idle_session_timeout", "57P05"),
             Status::Transaction | Status::Error => ("idle_in_transaction_session_timeout", "25P03"),
         };
         let idle = idle.unwrap_or(Duration::MAX);
         let (limit, setting, code) = match self.transaction.settings().duration(setting) {
-            Some(asked) if asked < idle => (asked, setting, code),
+            Some(requested) if requested < idle => (requested, setting, code),
             _ => (idle, "connections.max.idle.ms", "57014"),
         };
         (limit, move || {
@@ -134,32 +134,37 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         })
     }
 
-    fn ready(&mut self) {
+    fn ready_for_query(&mut self) {
         if self.transaction.status() == Status::Idle {
             self.portals.clear();
             self.transaction.end(true);
         }
         let settings = self.transaction.settings();
         for (name, value) in settings.reported() {
-            if self.told.as_ref().is_none_or(|told| told.get(name) != Ok(value)) {
-                self.line.write(ParameterStatus::new(name.to_owned(), string(value)));
+            if self
+                .reported
+                .as_ref()
+                .is_none_or(|reported| reported.get(name) != Ok(value))
+            {
+                self.conn
+                    .write(ParameterStatus::new(name.to_owned(), replace_nul(value)));
             }
         }
-        self.told = Some(settings.clone());
-        self.line.write(ReadyForQuery::new(self.transaction.status()));
+        self.reported = Some(settings.clone());
+        self.conn.write(ReadyForQuery::new(self.transaction.status()));
     }
 
-    async fn simple(&mut self, text: &str) -> Result<()> {
-        let statements = Statement::read(text)?;
+    async fn simple_query(&mut self, text: &str) -> Result<()> {
+        let statements = Statement::split(text)?;
         if statements.is_empty() {
-            self.line.write(EmptyQueryResponse::new());
+            self.conn.write(EmptyQueryResponse::new());
         }
         for statement in statements {
             match statement {
                 Statement::Query(query) => {
-                    let mut answer = self.begin(query, Some(RowFormat::Postgres(Vec::new()))).await?;
-                    self.line.describe(&answer.head, &[]);
-                    self.send(&mut answer, usize::MAX).await?;
+                    let mut result = self.start_query(query, Some(RowFormat::Postgres(Vec::new()))).await?;
+                    self.conn.describe(&result.header, &[]);
+                    self.send_rows(&mut result, usize::MAX).await?;
                 }
                 Statement::Command(command) => self.command(&command)?,
             }
@@ -168,56 +173,56 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     }
 
     /// Starts a query, and waits until its columns are known.
-    pub(super) async fn begin(&mut self, query: Query, form: Option<RowFormat>) -> Result<OpenResult> {
+    pub(super) async fn start_query(&mut self, query: Query, format: Option<RowFormat>) -> Result<OpenResult> {
         let mut settings = self.transaction.settings().clone();
-        settings.transaction_start = Some(self.transaction.enter(now())?);
-        settings.requested = Arc::default();
-        let (tag, requested) = (query.tag, settings.requested.clone());
-        // What was called off is over.
+        settings.transaction_start = Some(self.transaction.start_statement(now())?);
+        settings.deferred = Arc::default();
+        let (tag, config_changes) = (query.tag, settings.deferred.clone());
+        // Ignore cancel requests that arrived before this query.
         self.cancelled.mark_unchanged();
-        wait(&mut self.line, &mut self.cancelled, self.source.admit()).await?;
-        let mut running = self.engine.start(self.source.clone(), settings, query, form)?;
+        wait(&mut self.conn, &mut self.cancelled, self.source.admit()).await?;
+        let mut running = self.engine.start(self.source.clone(), settings, query, format)?;
         Ok(OpenResult {
-            head: wait(&mut self.line, &mut self.cancelled, running.head()).await?,
+            header: wait(&mut self.conn, &mut self.cancelled, running.header()).await?,
             running,
-            rest: None,
+            pending: None,
             has_ended: false,
             tag,
-            requested,
+            config_changes,
         })
     }
 
-    /// Sends so many rows at most, and says whether more may follow.
-    pub(super) async fn send(&mut self, answer: &mut OpenResult, most: usize) -> Result<()> {
-        self.transaction.enter(now())?;
+    /// Sends up to `max_rows` rows, followed by `PortalSuspended` or `CommandComplete`.
+    pub(super) async fn send_rows(&mut self, result: &mut OpenResult, max_rows: usize) -> Result<()> {
+        self.transaction.start_statement(now())?;
         let mut count = 0;
-        while count < most && !answer.has_ended {
-            let Some((rows, from)) = answer.rest.take() else {
-                let rows = wait(&mut self.line, &mut self.cancelled, answer.running.rows()).await?;
-                answer.has_ended = rows.is_none();
-                answer.rest = rows.map(|rows| (rows, 0));
+        while count < max_rows && !result.has_ended {
+            let Some((rows, from)) = result.pending.take() else {
+                let rows = wait(&mut self.conn, &mut self.cancelled, result.running.rows()).await?;
+                result.has_ended = rows.is_none();
+                result.pending = rows.map(|rows| (rows, 0));
                 continue;
             };
-            let to = rows.ends.len().min(from.saturating_add(most - count));
+            let to = rows.ends.len().min(from.saturating_add(max_rows - count));
             let [begin, end] = [from, to].map(|row| row.checked_sub(1).map_or(0, |before| rows.ends[before]));
-            self.line.pass(&rows.bytes[begin..end]).await?;
+            self.conn.write_encoded(&rows.bytes[begin..end]).await?;
             count += to - from;
-            answer.rest = (to < rows.ends.len()).then_some((rows, to));
+            result.pending = (to < rows.ends.len()).then_some((rows, to));
         }
-        if !answer.has_ended {
-            self.line.write(PortalSuspended::new());
+        if !result.has_ended {
+            self.conn.write(PortalSuspended::new());
             return Ok(());
         }
-        let changes = std::mem::take(&mut *answer.requested.lock());
+        let changes = std::mem::take(&mut *result.config_changes.lock());
         changes.iter().try_for_each(|change| self.transaction.set(change))?;
-        self.line.complete(answer.tag.unwrap_or(&format!("SELECT {count}")));
+        self.conn.complete(result.tag.unwrap_or(&format!("SELECT {count}")));
         Ok(())
     }
 }
 
-/// Waits for something, unless the client calls it off or goes.
+/// Awaits `work`, but fails if the client cancels the query or disconnects.
 async fn wait<S: AsyncRead + AsyncWrite + Unpin, T>(
-    line: &mut Connection<S>,
+    conn: &mut Connection<S>,
     cancelled: &mut watch::Receiver<()>,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
@@ -225,6 +230,6 @@ async fn wait<S: AsyncRead + AsyncWrite + Unpin, T>(
         biased;
         Ok(()) = cancelled.changed() => Err(Fault::Cancelled.because("canceling statement due to user request")),
         done = work => done,
-        error = line.gone() => Err(error),
+        error = conn.closed() => Err(error),
     }
 }

@@ -3,11 +3,11 @@
 use crate::settings::Settings;
 use crate::{Error, Fault};
 
-/// Applies them, and returns a warning for each that it ignores. As in PostgreSQL, named parameters override `options`.
+/// Applies startup parameters and returns warnings for ignored ones. As in PostgreSQL, named ones override `options`.
 pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) -> Vec<Error> {
     let mut errors = Vec::new();
     for (_, options) in parameters.iter().filter(|(name, _)| name == "options") {
-        let mut words = words(options).into_iter();
+        let mut words = split_options(options).into_iter();
         while let Some(word) = words.next() {
             let assignment = match word.strip_prefix("--").or(word.strip_prefix("-c")) {
                 Some("") => words.next(),
@@ -22,7 +22,7 @@ pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) ->
     for (name, value) in parameters {
         match name.as_str() {
             "database" => settings.database = Some(value.clone()).filter(|name| !name.is_empty()),
-            // The login has answered these.
+            // These are not settings, and are handled elsewhere.
             _ if name == "user" || name == "options" || name.starts_with("_pq_.") => {}
             _ => errors.extend(set(settings, name, value)),
         }
@@ -37,14 +37,15 @@ pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) ->
         .collect()
 }
 
-/// Unknown settings, such as the planner's, need no warning. Neither does the encoding, whose actual value the client is told.
+/// Sets a parameter and returns any error worth a warning. Unknown settings are ignored silently, and so is an
+/// unsupported encoding, because the actual encoding is reported to the client.
 fn set(settings: &mut Settings, name: &str, value: &str) -> Option<Error> {
     let error = settings.set(name, value).err();
     error.filter(|error| error.code != "42704" && !name.eq_ignore_ascii_case("client_encoding"))
 }
 
-/// Splits at spaces that no backslash escapes.
-fn words(options: &str) -> Vec<String> {
+/// Splits at whitespace that is not escaped with a backslash.
+fn split_options(options: &str) -> Vec<String> {
     let (mut words, mut letters) = (vec![String::new()], options.chars());
     while let Some(letter) = letters.next() {
         let last = words.len() - 1;

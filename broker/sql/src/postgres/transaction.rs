@@ -10,15 +10,15 @@ use crate::settings::{Change, Settings};
 use crate::{Error, Fault, Result};
 
 const MAX_SAVEPOINTS: usize = 10_000;
-/// Savepoints share their copy of the settings until one changes.
+/// Limits the distinct copies of the settings. Savepoints share a copy until a setting changes.
 const MAX_SAVED_SCOPES: usize = 100;
 
 pub(super) struct Transaction {
     status: Status,
     started: Option<i64>,
-    /// What `RESET` restores.
+    /// The settings that `RESET` restores.
     initial: Settings,
-    /// What a rollback restores.
+    /// The settings that a rollback restores.
     committed: Settings,
     current: Arc<Scope>,
     savepoints: Vec<(String, Arc<Scope>)>,
@@ -27,8 +27,8 @@ pub(super) struct Transaction {
 #[derive(Clone)]
 struct Scope {
     effective: Settings,
-    /// Without the local changes.
-    lasting: Settings,
+    /// The settings that survive a commit, which exclude `SET LOCAL` changes.
+    session: Settings,
 }
 
 impl Transaction {
@@ -36,7 +36,7 @@ impl Transaction {
         Transaction {
             status: Status::Idle,
             started: None,
-            current: Scope::of(&settings),
+            current: Scope::new(&settings),
             committed: settings.clone(),
             initial: settings,
             savepoints: Vec::new(),
@@ -51,8 +51,8 @@ impl Transaction {
         &self.current.effective
     }
 
-    /// Admits a statement other than one that ends a failure. Returns when the transaction began.
-    pub(super) fn enter(&mut self, now: i64) -> Result<i64> {
+    /// Returns the transaction's start time, or fails if the transaction is aborted.
+    pub(super) fn start_statement(&mut self, now: i64) -> Result<i64> {
         match self.status {
             Status::Error => Err(Fault::Aborted.because("current transaction is aborted; end it with ROLLBACK")),
             Status::Idle | Status::Transaction => Ok(*self.started.get_or_insert(now)),
@@ -63,13 +63,13 @@ impl Transaction {
         self.status = Status::Transaction;
     }
 
-    /// Returns whether it committed.
+    /// Ends the transaction. Returns `true` if it committed; an aborted transaction always rolls back.
     pub(super) fn end(&mut self, commits: bool) -> bool {
         let commits = commits && self.status != Status::Error;
         if commits {
-            self.committed = self.current.lasting.clone();
+            self.committed = self.current.session.clone();
         }
-        (self.status, self.started, self.current) = (Status::Idle, None, Scope::of(&self.committed));
+        (self.status, self.started, self.current) = (Status::Idle, None, Scope::new(&self.committed));
         self.savepoints.clear();
         commits
     }
@@ -86,15 +86,15 @@ impl Transaction {
         current.effective.apply(change, &self.initial)?;
         match change.is_local || change.name.eq_ignore_ascii_case("transaction_isolation") {
             true => Ok(()),
-            false => current.lasting.apply(change, &self.initial),
+            false => current.session.apply(change, &self.initial),
         }
     }
 
     pub(super) fn reset_settings(&mut self) {
-        self.current = Scope::of(&self.initial);
+        self.current = Scope::new(&self.initial);
     }
 
-    pub(super) fn save(&mut self, name: &str) -> Result<()> {
+    pub(super) fn add_savepoint(&mut self, name: &str) -> Result<()> {
         self.require_block("SAVEPOINT")?;
         let scopes = self
             .savepoints
@@ -111,13 +111,13 @@ impl Transaction {
 
     pub(super) fn release(&mut self, name: &str) -> Result<()> {
         self.require_block("RELEASE SAVEPOINT")?;
-        self.savepoints.truncate(self.savepoint(name)?);
+        self.savepoints.truncate(self.find_savepoint(name)?);
         Ok(())
     }
 
     pub(super) fn roll_back_to(&mut self, name: &str) -> Result<()> {
         self.require_block("ROLLBACK TO SAVEPOINT")?;
-        let at = self.savepoint(name)?;
+        let at = self.find_savepoint(name)?;
         self.savepoints.truncate(at + 1);
         (self.status, self.current) = (Status::Transaction, self.savepoints[at].1.clone());
         Ok(())
@@ -130,17 +130,17 @@ impl Transaction {
         }
     }
 
-    fn savepoint(&self, name: &str) -> Result<usize> {
+    fn find_savepoint(&self, name: &str) -> Result<usize> {
         let at = self.savepoints.iter().rposition(|(saved, _)| saved == name);
         at.ok_or_else(|| Fault::Invalid.with_code("3B001", format!("savepoint \"{name}\" does not exist")))
     }
 }
 
 impl Scope {
-    fn of(settings: &Settings) -> Arc<Self> {
+    fn new(settings: &Settings) -> Arc<Self> {
         Arc::new(Scope {
             effective: settings.clone(),
-            lasting: settings.clone(),
+            session: settings.clone(),
         })
     }
 }

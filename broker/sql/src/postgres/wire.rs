@@ -1,4 +1,4 @@
-//! Reads and writes messages with pgwire's codec, and adds what that lacks: a size limit, and checks of strings.
+//! Reads and writes messages with pgwire's codec, adding a size limit and string validation.
 
 use std::future::pending;
 
@@ -12,12 +12,11 @@ use crate::encode::is_binary;
 use crate::job::ResultHeader;
 use crate::{Error, Fault, Result};
 
-/// Of a client's message.
-const MAX_BYTES: usize = 1 << 20;
-/// So much is gathered before it is sent, and so much room is kept between queries.
-const GATHERED: usize = 64 << 10;
+/// The maximum size of a client message.
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
+/// The output buffer is flushed at this size, and shrinks back to it after a large write.
+const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
 
-/// A connection.
 pub(super) struct Connection<S> {
     stream: S,
     input: BytesMut,
@@ -36,15 +35,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// The next message. What was written is sent before it is waited for.
+    /// Reads the next message. Flushes pending output before waiting for input.
     pub(super) async fn read(&mut self) -> Result<Frame> {
         loop {
             if let [_, a, b, c, d, ..] = self.input[..] {
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
-                if !(4..=MAX_BYTES).contains(&length) {
-                    return Err(
-                        Fault::Protocol.because(format!("invalid message length {length}: must be 4 to {MAX_BYTES}"))
-                    );
+                if !(4..=MAX_MESSAGE_BYTES).contains(&length) {
+                    return Err(Fault::Protocol.because(format!(
+                        "invalid message length {length}: must be 4 to {MAX_MESSAGE_BYTES}"
+                    )));
                 }
                 if self.input.len() > length {
                     self.flush_if_full().await?;
@@ -56,9 +55,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Ends when the client has gone.
-    pub(super) async fn gone(&mut self) -> Error {
-        while self.input.len() < MAX_BYTES {
+    /// Completes when the client disconnects.
+    pub(super) async fn closed(&mut self) -> Error {
+        while self.input.len() < MAX_MESSAGE_BYTES {
             if let Err(error) = self.read_more().await {
                 return error;
             }
@@ -80,22 +79,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) async fn flush(&mut self) -> Result<()> {
         self.stream.write_all(&self.output).await?;
         self.output.clear();
-        if self.output.capacity() > 2 * GATHERED {
-            self.output = BytesMut::with_capacity(GATHERED);
+        if self.output.capacity() > 2 * OUTPUT_BUFFER_BYTES {
+            self.output = BytesMut::with_capacity(OUTPUT_BUFFER_BYTES);
         }
         Ok(self.stream.flush().await?)
     }
 
     async fn flush_if_full(&mut self) -> Result<()> {
-        match self.output.len() < GATHERED {
+        match self.output.len() < OUTPUT_BUFFER_BYTES {
             true => Ok(()),
             false => self.flush().await,
         }
     }
 
-    /// Sends messages that are written already.
-    pub(super) async fn pass(&mut self, messages: &[u8]) -> Result<()> {
-        for piece in messages.chunks(GATHERED) {
+    /// Writes messages that are already encoded.
+    pub(super) async fn write_encoded(&mut self, messages: &[u8]) -> Result<()> {
+        for piece in messages.chunks(OUTPUT_BUFFER_BYTES) {
             self.output.extend_from_slice(piece);
             self.flush_if_full().await?;
         }
@@ -110,7 +109,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.write(CommandComplete::new(tag.to_owned()));
     }
 
-    pub(super) fn refuse(&mut self, severity: &str, error: &Error) {
+    pub(super) fn write_error(&mut self, severity: &str, error: &Error) {
         self.write(ErrorResponse::new(error_fields(severity, error)));
     }
 
@@ -118,12 +117,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.write(NoticeResponse::new(error_fields("WARNING", warning)));
     }
 
-    pub(super) fn describe(&mut self, head: &ResultHeader, formats: &[bool]) {
-        let columns = head.names.iter().zip(&head.types).enumerate();
-        // None is a column of a table, and no type has a modifier.
+    pub(super) fn describe(&mut self, header: &ResultHeader, formats: &[bool]) {
+        let columns = header.names.iter().zip(&header.types).enumerate();
+        // Report no source table or column, and no type modifier.
         let fields = columns.map(|(at, (name, of))| {
             FieldDescription::new(
-                string(name),
+                replace_nul(name),
                 0,
                 0,
                 of.oid(),
@@ -137,13 +136,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 }
 
 impl Frame {
-    pub(super) fn letter(&self) -> u8 {
+    pub(super) fn tag(&self) -> u8 {
         self.0[0]
     }
 
     pub(super) fn decode(mut self) -> Result<PgWireFrontendMessage> {
-        // The codec would replace invalid UTF-8, and take an unterminated string for an empty one.
-        let (start, strings) = match self.letter() {
+        // Validate strings first: the codec would replace invalid UTF-8, and treat an unterminated string as empty.
+        let (start, strings) = match self.tag() {
             b'P' | b'B' => (5, 2),
             b'Q' | b'E' => (5, 1),
             b'D' | b'C' => (6, 1),
@@ -164,13 +163,13 @@ impl Frame {
     }
 }
 
-/// A text without the NUL that would end it early.
-pub(super) fn string(text: &str) -> String {
+/// Replaces NUL characters, which would terminate a protocol string early.
+pub(super) fn replace_nul(text: &str) -> String {
     text.replace('\0', " ")
 }
 
 fn error_fields(severity: &str, error: &Error) -> Vec<(u8, String)> {
-    // By this name drivers know that a statement is to be prepared anew.
+    // Drivers recognize this routine name and prepare the statement again.
     let routine = if error.fault == Fault::Changed {
         "RevalidateCachedQuery"
     } else {
@@ -183,5 +182,5 @@ fn error_fields(severity: &str, error: &Error) -> Vec<(u8, String)> {
         (b'M', &error.message),
         (b'R', routine),
     ];
-    fields.map(|(field, text)| (field, string(text))).into()
+    fields.map(|(field, text)| (field, replace_nul(text))).into()
 }

@@ -1,8 +1,8 @@
-//! Which index of a table serves a query, and what it is asked.
+//! Chooses a secondary index for a query, and builds the index lookups.
 //!
-//! An index answers by the rules of conditions on rows, where `"30"` is no number and `null` comes first. As long as all values of a field
-//! are of its column's kind these agree with SQL's. So the index is first asked for a value of another kind (a [`Probe`]), which makes the
-//! column wider, as reading all rows would have.
+//! An index follows the table engine's comparison rules, where `"30"` is not a number and `null` sorts first. These
+//! agree with SQL's only if all values of a field have the column's type. A [`Probe`] therefore first searches the
+//! index for a value of another type, which widens the column as a full scan would.
 
 use std::fmt;
 
@@ -13,12 +13,12 @@ use model::{Condition, Cursor, FieldPath, Find, Found, Index, Number, Order, Tes
 use super::TopN;
 use super::predicate::{Comparison, Predicate};
 use crate::json;
-use crate::read::{Kind, RecordPart, Relation};
+use crate::read::{Kind, RecordPart, TopicTable};
 
-/// From here on a column of floats does not tell all whole numbers apart, and an index does.
-const EXACT_FLOATS: f64 = 9_007_199_254_740_992.0;
-/// An order sees all of a text that is shorter.
-const SORTED_BYTES: usize = 250;
+/// 2^53. From here on, a float column cannot distinguish all integers, but an index can.
+const EXACT_FLOAT_LIMIT: f64 = 9_007_199_254_740_992.0;
+/// Strings shorter than this are compared in full when the table engine sorts.
+const SORT_PREFIX_BYTES: usize = 250;
 
 /// A query against a secondary index.
 #[derive(Debug)]
@@ -26,13 +26,13 @@ pub(crate) struct IndexScan {
     index: Index,
     pub(crate) condition: Condition,
     pub(crate) probes: Vec<Probe>,
-    pub(crate) first: Option<OrderedLimit>,
-    /// Of how many fields the value is known, and how many conditions it is asked.
-    known: usize,
-    asked: usize,
+    pub(crate) top_n: Option<OrderedLimit>,
+    /// The number of leading index fields that are fixed by `=` or `IS NULL`.
+    fixed_fields: usize,
+    pushed_filters: usize,
 }
 
-/// A search that finds nothing where a field has values of this kind alone.
+/// An index lookup that finds a row only if the field has a value of a type other than `kind`.
 #[derive(Debug)]
 pub(crate) struct Probe {
     pub(crate) path: Vec<String>,
@@ -50,22 +50,22 @@ pub(crate) struct OrderedLimit {
 }
 
 impl IndexScan {
-    /// The best one for these terms, of so many conditions in all.
-    pub(super) fn choose(relation: &Relation, terms: &[Predicate<'_>], conditions: usize) -> Option<Self> {
+    /// Chooses the best index for `terms`. `filter_count` includes the filters that cannot be pushed down.
+    pub(super) fn choose(relation: &TopicTable, terms: &[Predicate<'_>], filter_count: usize) -> Option<Self> {
         let all = relation.topic.indexes.iter().filter(|index| !index.is_text());
-        all.map(|index| IndexScan::by(index, relation, terms, conditions))
-            .filter(|it| it.asked > 0 || it.first.is_some())
-            .max_by_key(|it| (it.known, it.first.is_some(), it.asked))
+        all.map(|index| IndexScan::for_index(index, relation, terms, filter_count))
+            .filter(|it| it.pushed_filters > 0 || it.top_n.is_some())
+            .max_by_key(|it| (it.fixed_fields, it.top_n.is_some(), it.pushed_filters))
     }
 
-    fn by(index: &Index, relation: &Relation, terms: &[Predicate<'_>], conditions: usize) -> Self {
+    fn for_index(index: &Index, relation: &TopicTable, terms: &[Predicate<'_>], filter_count: usize) -> Self {
         let mut chosen = IndexScan {
             index: index.clone(),
             condition: Condition::All,
             probes: Vec::new(),
-            first: None,
-            known: 0,
-            asked: 0,
+            top_n: None,
+            fixed_fields: 0,
+            pushed_filters: 0,
         };
         for field in index.fields() {
             let found = relation.columns.iter().find_map(|column| match &column.part {
@@ -78,11 +78,12 @@ impl IndexScan {
             });
             let Some((column, kind)) = found else { break };
             let of_field = terms.iter().filter(|term| *term.part == column.part);
-            let tests: Vec<_> = of_field.filter_map(|term| test(&term.ask, kind)).collect();
-            let is_known = tests.iter().any(|test| matches!(test, Test::Eq(_) | Test::IsNull));
-            chosen.asked += tests.len();
-            // A condition that the index is not asked could refuse its first rows.
-            let is_in_order = !is_known && chosen.asked == conditions;
+            let tests: Vec<_> = of_field.filter_map(|term| index_test(&term.comparison, kind)).collect();
+            let is_fixed = tests.iter().any(|test| matches!(test, Test::Eq(_) | Test::IsNull));
+            chosen.pushed_filters += tests.len();
+            // Push the limit down only if the index evaluates every filter. Any other filter could reject the first
+            // rows.
+            let is_in_order = !is_fixed && chosen.pushed_filters == filter_count;
             let top = relation
                 .top
                 .clone()
@@ -93,25 +94,25 @@ impl IndexScan {
             chosen.probes.extend(probes(&chosen.condition, field, kind));
             let tests = tests.into_iter().map(|test| Condition::test(field.clone(), test));
             chosen.condition = tests.fold(chosen.condition, |all, one| all & one);
-            chosen.first = top.map(|top| OrderedLimit {
+            chosen.top_n = top.map(|top| OrderedLimit {
                 path: field.names().to_vec(),
                 field: field.clone(),
                 kind,
                 top,
             });
-            if !is_known {
+            if !is_fixed {
                 break;
             }
-            chosen.known += 1;
+            chosen.fixed_fields += 1;
         }
         chosen
     }
 }
 
 impl OrderedLimit {
-    /// The search for the first rows that have a value.
+    /// Builds the lookup of the first N rows whose sort field is not NULL.
     pub(crate) fn find(&self, condition: &Condition) -> Find {
-        let mut find = self.with(condition, Test::Gte(least(self.kind)));
+        let mut find = self.find_with(condition, Test::Gte(min_value(self.kind)));
         find.order = vec![Order {
             field: self.field.clone(),
             descending: self.top.descending,
@@ -120,69 +121,71 @@ impl OrderedLimit {
         find
     }
 
-    /// What else has to be read when that has found so many, the last with this value.
-    pub(crate) fn rest(&self, condition: &Condition, found: usize, last: Option<&str>) -> Vec<Find> {
-        let TopN { rows, is_all, .. } = self.top;
+    /// The lookups still needed for ties and NULLs, after [`Self::find`] returned `found` rows ending with `last`.
+    pub(crate) fn remaining_finds(&self, condition: &Condition, found: usize, last: Option<&str>) -> Vec<Find> {
+        let TopN { rows, is_only_key, .. } = self.top;
         let mut rest = Vec::new();
         if found >= rows {
-            match last.and_then(|last| exactly(last, self.kind)) {
+            match last.and_then(|last| exact_value(last, self.kind)) {
                 None => return vec![Find::all(condition.clone())],
-                Some(last) if !is_all => rest.push(self.with(condition, Test::Eq(last))),
+                Some(last) if !is_only_key => rest.push(self.find_with(condition, Test::Eq(last))),
                 Some(_) => {}
             }
         }
         if (self.top.nulls_first || found < rows) && !condition.fields().contains(&&self.field) {
-            let mut nulls = self.with(condition, Test::IsNull);
-            nulls.limit = is_all.then_some(rows);
+            let mut nulls = self.find_with(condition, Test::IsNull);
+            nulls.limit = is_only_key.then_some(rows);
             rest.push(nulls);
         }
         rest
     }
 
-    fn with(&self, condition: &Condition, test: Test) -> Find {
+    fn find_with(&self, condition: &Condition, test: Test) -> Find {
         Find::all(condition.clone() & Condition::test(self.field.clone(), test))
     }
 }
 
-/// A value that both orders put at the same place among all others.
-fn exactly(value: &str, kind: Kind) -> Option<Value> {
+/// Parses a value, or returns `None` if SQL and the index might order it differently.
+fn exact_value(value: &str, kind: Kind) -> Option<Value> {
     match kind {
         Kind::Bool => value.parse::<bool>().ok().map(Value::from),
         Kind::Int => value.parse::<i64>().ok().map(Value::from),
         Kind::Float => value
             .parse::<f64>()
             .ok()
-            .filter(|it| it.abs() < EXACT_FLOATS)
+            .filter(|it| it.abs() < EXACT_FLOAT_LIMIT)
             .map(Value::from),
         _ => json::text(value)
-            .filter(|it| it.len() < SORTED_BYTES)
+            .filter(|it| it.len() < SORT_PREFIX_BYTES)
             .map(|it| Value::from(&*it)),
     }
 }
 
-/// The same question by the rules of conditions on rows.
-fn test(ask: &Comparison, kind: Kind) -> Option<Test> {
+/// Translates a SQL comparison into the table engine's equivalent test.
+fn index_test(comparison: &Comparison, kind: Kind) -> Option<Test> {
     let value = |value: &ScalarValue| match (kind, value) {
         (Kind::Bool, ScalarValue::Boolean(truth)) => truth.map(Value::from),
         (Kind::Int, ScalarValue::Int64(number)) => number.map(Value::from),
-        (Kind::Float, ScalarValue::Float64(number)) => number.filter(|it| it.abs() < EXACT_FLOATS).map(Value::from),
+        (Kind::Float, ScalarValue::Float64(number)) => {
+            number.filter(|it| it.abs() < EXACT_FLOAT_LIMIT).map(Value::from)
+        }
         (Kind::Text, text) => text.try_as_str()?.map(Value::from),
         _ => None,
     };
-    Some(match ask {
+    Some(match comparison {
         Comparison::Compare(Operator::Eq, other) => Test::Eq(value(other)?),
         Comparison::Compare(Operator::Lt, other) => Test::Lt(value(other)?),
         Comparison::Compare(Operator::LtEq, other) => Test::Lte(value(other)?),
         Comparison::Compare(Operator::Gt, other) => Test::Gt(value(other)?),
         Comparison::Compare(Operator::GtEq, other) => Test::Gte(value(other)?),
         Comparison::OneOf(others) => Test::OneOf(others.iter().map(value).collect::<Option<_>>()?),
-        Comparison::StartsWith(begin) if kind == Kind::Text => Test::StartsWith(begin.clone()),
+        Comparison::StartsWith(prefix) if kind == Kind::Text => Test::StartsWith(prefix.clone()),
         Comparison::IsNull => Test::IsNull,
         Comparison::Compare(..) | Comparison::StartsWith(_) => return None,
     })
 }
 
-fn least(kind: Kind) -> Value {
+fn min_value(kind: Kind) -> Value {
     match kind {
         Kind::Bool => false.into(),
         Kind::Int | Kind::Float => f64::MIN.into(),
@@ -190,8 +193,8 @@ fn least(kind: Kind) -> Value {
     }
 }
 
-/// Looks for each kind that an index has before this one, and for anything behind it.
-fn probes(known: &Condition, field: &FieldPath, kind: Kind) -> Vec<Probe> {
+/// Builds one probe for each type that sorts before `kind` in an index, and one for anything that sorts after it.
+fn probes(prefix: &Condition, field: &FieldPath, kind: Kind) -> Vec<Probe> {
     let (before, last): (&[Kind], _) = match kind {
         Kind::Bool => (&[], Found::Bool(true)),
         Kind::Int | Kind::Float => (
@@ -200,19 +203,19 @@ fn probes(known: &Condition, field: &FieldPath, kind: Kind) -> Vec<Probe> {
         ),
         _ => (&[Kind::Bool, Kind::Float], Found::Text(char::MAX.to_string().into())),
     };
-    let mut behind = Find::all(known.clone());
-    behind.order = vec![Order {
+    let mut after = Find::all(prefix.clone());
+    after.order = vec![Order {
         field: field.clone(),
         descending: false,
     }];
-    behind.after = Some(Cursor::behind(&behind.order, vec![last], b""));
-    let any = |kind: &Kind| Find::all(known.clone() & Condition::test(field.clone(), Test::Gte(least(*kind))));
+    after.after = Some(Cursor::behind(&after.order, vec![last], b""));
+    let any = |kind: &Kind| Find::all(prefix.clone() & Condition::test(field.clone(), Test::Gte(min_value(*kind))));
     let probe = |find: Find| Probe {
         path: field.names().to_vec(),
         kind,
         find: Find { limit: Some(1), ..find },
     };
-    before.iter().map(any).chain([behind]).map(probe).collect()
+    before.iter().map(any).chain([after]).map(probe).collect()
 }
 
 impl fmt::Display for IndexScan {
@@ -221,7 +224,7 @@ impl fmt::Display for IndexScan {
         if self.condition != Condition::All {
             write!(f, " where {}", self.condition)?;
         }
-        self.first.iter().try_for_each(|OrderedLimit { field, top, .. }| {
+        self.top_n.iter().try_for_each(|OrderedLimit { field, top, .. }| {
             let direction = if top.descending { " desc" } else { "" };
             write!(f, " order by {field}{direction} limit {}", top.rows)
         })

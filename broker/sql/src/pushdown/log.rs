@@ -1,6 +1,7 @@
-//! Which records of a topic can meet the conditions: by their partitions, offsets and times.
+//! Narrows a topic scan using predicates on partition, offset and timestamp.
 //!
-//! Producers give records any time. So reading can begin at the first record that is new enough, and cannot end at one that is too new.
+//! Producers can set arbitrary timestamps. A scan can therefore start at the first record that is new enough, but
+//! cannot stop at the first that is too new.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,7 +12,7 @@ use datafusion::logical_expr::Operator;
 use super::predicate::{Comparison, Predicate};
 use crate::read::RecordPart;
 
-/// Where records may lie.
+/// Bounds on the partition, offset and timestamp of matching records.
 #[derive(Debug, Default)]
 pub(crate) struct Bounds {
     partition: Span,
@@ -19,103 +20,106 @@ pub(crate) struct Bounds {
     time: Span,
 }
 
-/// Whole numbers from one to another, both included.
+/// An inclusive range of integers.
 #[derive(Debug, Default)]
 struct Span {
-    least: Option<i64>,
-    most: Option<i64>,
-    /// Only these, in order.
-    among: Option<Vec<i64>>,
+    min: Option<i64>,
+    max: Option<i64>,
+    /// The sorted values of an `IN` list, which restricts the range further.
+    in_list: Option<Vec<i64>>,
 }
 
 impl Bounds {
-    pub(super) fn of(terms: &[Predicate<'_>]) -> Self {
+    pub(super) fn from_predicates(terms: &[Predicate<'_>]) -> Self {
         let mut bounds = Bounds::default();
-        for Predicate { part, ask } in terms {
+        for Predicate { part, comparison } in terms {
             match part {
-                RecordPart::Partition => bounds.partition.narrow(ask, 1),
-                RecordPart::Offset => bounds.offset.narrow(ask, 1),
+                RecordPart::Partition => bounds.partition.narrow(comparison, 1),
+                RecordPart::Offset => bounds.offset.narrow(comparison, 1),
                 // From microseconds to milliseconds.
-                RecordPart::Timestamp => bounds.time.narrow(ask, 1_000),
+                RecordPart::Timestamp => bounds.time.narrow(comparison, 1_000),
                 _ => None,
             };
         }
         bounds
     }
 
-    /// The time before which no record is wanted.
-    pub(crate) fn since(&self) -> Option<i64> {
-        self.time.least.filter(|since| *since > 0)
+    pub(crate) fn min_timestamp(&self) -> Option<i64> {
+        self.time.min.filter(|since| *since > 0)
     }
 
-    pub(crate) fn has_time(&self, timestamp: i64) -> bool {
-        self.time.has(timestamp)
+    pub(crate) fn contains_timestamp(&self, timestamp: i64) -> bool {
+        self.time.contains(timestamp)
     }
 
-    /// What is to be read of partitions that hold these offsets; `in_time`: where those begin that are new enough.
-    pub(crate) fn offsets(&self, held: &[Range<i64>], in_time: &[i64]) -> Vec<(i32, Range<i64>)> {
-        let end = self.offset.most.map_or(i64::MAX, |most| most.saturating_add(1));
-        let each = held.iter().zip(0..).map(|(held, partition)| {
-            let from = self.offset.least.max(in_time.get(partition as usize).copied());
-            (partition, held.start.max(from.unwrap_or(0))..held.end.min(end))
+    /// Returns the part of each partition's `available` range to read. `time_offsets` has each partition's offset for
+    /// the minimum timestamp.
+    pub(crate) fn offsets(&self, available: &[Range<i64>], time_offsets: &[i64]) -> Vec<(i32, Range<i64>)> {
+        let end = self.offset.max.map_or(i64::MAX, |max| max.saturating_add(1));
+        let each = available.iter().zip(0..).map(|(available, partition)| {
+            let from = self.offset.min.max(time_offsets.get(partition as usize).copied());
+            (
+                partition,
+                available.start.max(from.unwrap_or(0))..available.end.min(end),
+            )
         });
-        each.filter(|(partition, offsets)| self.partition.has(i64::from(*partition)) && !offsets.is_empty())
+        each.filter(|(partition, offsets)| self.partition.contains(i64::from(*partition)) && !offsets.is_empty())
             .collect()
     }
 }
 
 impl Span {
-    /// `unit`: what the condition's values are divided by.
-    fn narrow(&mut self, ask: &Comparison, unit: i64) -> Option<()> {
+    /// Intersects the range with a comparison, whose values are first divided by `unit`.
+    fn narrow(&mut self, comparison: &Comparison, unit: i64) -> Option<()> {
         let number = |value: &ScalarValue| match value {
             ScalarValue::Int64(number) => number.map(|number| number.div_euclid(unit)),
             _ => None,
         };
-        // A rounded bound cannot be excluded.
+        // A rounded bound must stay inclusive.
         let step = i64::from(unit == 1);
-        let (least, most) = match ask {
+        let (min, max) = match comparison {
             Comparison::Compare(Operator::Eq, value) => (number(value), number(value)),
             Comparison::Compare(Operator::GtEq, value) => (number(value), None),
             Comparison::Compare(Operator::LtEq, value) => (None, number(value)),
             Comparison::Compare(Operator::Gt, value) => (number(value)?.checked_add(step), None),
             Comparison::Compare(Operator::Lt, value) => (None, number(value)?.checked_sub(step)),
             Comparison::OneOf(values) => {
-                let mut among = values.iter().map(number).collect::<Option<Vec<_>>>()?;
-                among.sort_unstable();
-                let among = self.among.insert(among);
-                (among.first().copied(), among.last().copied())
+                let mut in_list = values.iter().map(number).collect::<Option<Vec<_>>>()?;
+                in_list.sort_unstable();
+                let in_list = self.in_list.insert(in_list);
+                (in_list.first().copied(), in_list.last().copied())
             }
             _ => return None,
         };
-        self.least = self.least.max(least);
-        self.most = self.most.into_iter().chain(most).min();
+        self.min = self.min.max(min);
+        self.max = self.max.into_iter().chain(max).min();
         Some(())
     }
 
-    fn has(&self, number: i64) -> bool {
-        self.least.is_none_or(|least| number >= least)
-            && self.most.is_none_or(|most| number <= most)
+    fn contains(&self, number: i64) -> bool {
+        self.min.is_none_or(|min| number >= min)
+            && self.max.is_none_or(|max| number <= max)
             && self
-                .among
+                .in_list
                 .as_ref()
-                .is_none_or(|among| among.binary_search(&number).is_ok())
+                .is_none_or(|in_list| in_list.binary_search(&number).is_ok())
     }
 }
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut said = Vec::new();
+        let mut parts = Vec::new();
         for (name, span) in [
             ("partition", &self.partition),
             ("offset", &self.offset),
             ("timestamp", &self.time),
         ] {
-            said.extend(span.least.map(|least| format!("{name} >= {least}")));
-            said.extend(span.most.map(|most| format!("{name} <= {most}")));
+            parts.extend(span.min.map(|min| format!("{name} >= {min}")));
+            parts.extend(span.max.map(|max| format!("{name} <= {max}")));
         }
-        match said.is_empty() {
+        match parts.is_empty() {
             true => f.write_str("all records"),
-            false => write!(f, "records with {}", said.join(" and ")),
+            false => write!(f, "records with {}", parts.join(" and ")),
         }
     }
 }

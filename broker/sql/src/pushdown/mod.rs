@@ -2,8 +2,8 @@
 //!
 //! Invariant: every row that belongs in the result is read. Other rows may be read too, because the predicates are applied again.
 //!
-//! [`predicate`] extracts the predicates, [`index`] and [`log`] choose the access path for tables and for other topics, and [`top_n`]
-//! finds where only the first rows of an order are needed.
+//! [`predicate`] extracts the predicates, [`index`] and [`log`] choose the access path for tables and for other topics,
+//! and [`top_n`] pushes down `ORDER BY ... LIMIT`.
 
 mod index;
 mod log;
@@ -15,37 +15,37 @@ use std::fmt;
 
 use datafusion::logical_expr::{Expr, Operator};
 
-use crate::read::{RecordPart, Relation};
+use crate::read::{RecordPart, TopicTable};
 use predicate::{Comparison, Predicate};
 
 pub(crate) use index::{IndexScan, OrderedLimit};
 pub(crate) use log::Bounds;
-pub(crate) use top_n::{TopN, mark_tops};
+pub(crate) use top_n::{TopN, push_down_top_n};
 
 /// How a topic is read.
 #[derive(Debug)]
 pub(crate) enum AccessPath {
-    /// All rows of a table, or any so many.
+    /// A full table scan, with an optional row limit.
     All(Option<usize>),
-    /// The rows of these keys.
+    /// Point lookups by key.
     Keys(BTreeSet<String>),
-    /// Those that an index names.
+    /// A secondary index scan.
     Index(Box<IndexScan>),
-    /// Records of a topic that is no table.
+    /// A range scan of a topic that is not a table.
     Log(Bounds),
 }
 
 impl AccessPath {
-    /// For rows that meet all of these conditions.
-    pub(crate) fn choose(relation: &Relation, filters: &[Expr], limit: Option<usize>) -> Self {
+    /// Chooses the access path for the conjunction of `filters`.
+    pub(crate) fn choose(relation: &TopicTable, filters: &[Expr], limit: Option<usize>) -> Self {
         let terms = filters
             .iter()
-            .filter_map(|filter| Predicate::of(filter, &relation.columns));
+            .filter_map(|filter| Predicate::from_filter(filter, &relation.columns));
         let terms: Vec<_> = terms.collect();
         if !relation.topic.is_table {
-            return AccessPath::Log(Bounds::of(&terms));
+            return AccessPath::Log(Bounds::from_predicates(&terms));
         }
-        if let Some(keys) = terms.iter().find_map(keys) {
+        if let Some(keys) = terms.iter().find_map(lookup_keys) {
             return AccessPath::Keys(keys);
         }
         match IndexScan::choose(relation, &terms, filters.len()) {
@@ -55,9 +55,9 @@ impl AccessPath {
     }
 }
 
-/// The keys that a condition names. One that begins with `\x` may stand for other bytes.
-fn keys(term: &Predicate<'_>) -> Option<BTreeSet<String>> {
-    let values = match (term.part, &term.ask) {
+/// The keys of an `=` or `IN` predicate on the key, unless one starts with `\x` and so may be hex-encoded.
+fn lookup_keys(term: &Predicate<'_>) -> Option<BTreeSet<String>> {
+    let values = match (term.part, &term.comparison) {
         (RecordPart::Key, Comparison::Compare(Operator::Eq, value)) => std::slice::from_ref(value),
         (RecordPart::Key, Comparison::OneOf(values)) => values.as_slice(),
         _ => return None,

@@ -5,13 +5,13 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
 use crate::read::{Column, RecordPart};
 
-/// Of a longer list the values are not looked up.
+/// A longer `IN` list is not pushed down.
 const MAX_VALUES: usize = 10_000;
 
 /// A condition on one column.
 pub(super) struct Predicate<'c> {
     pub(super) part: &'c RecordPart,
-    pub(super) ask: Comparison,
+    pub(super) comparison: Comparison,
 }
 
 /// The test that a predicate applies to its column.
@@ -23,49 +23,51 @@ pub(super) enum Comparison {
 }
 
 impl<'c> Predicate<'c> {
-    pub(super) fn of(filter: &Expr, columns: &'c [Column]) -> Option<Self> {
+    pub(super) fn from_filter(filter: &Expr, columns: &'c [Column]) -> Option<Self> {
         let is = |truth: bool| Comparison::Compare(Operator::Eq, truth.into());
-        let (column, ask) = match filter {
+        let (column, comparison) = match filter {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => match (op, left.as_literal(), right.as_literal()) {
-                (Operator::Or, ..) => return Predicate::of(left, columns)?.or(Predicate::of(right, columns)?),
+                (Operator::Or, ..) => {
+                    return Predicate::from_filter(left, columns)?.or(Predicate::from_filter(right, columns)?);
+                }
                 (_, _, Some(value)) => (&**left, Comparison::Compare(*op, value.clone())),
                 (_, Some(value), _) => (&**right, Comparison::Compare(op.swap()?, value.clone())),
                 _ => return None,
             },
-            Expr::InList(among) if !among.negated && among.list.len() <= MAX_VALUES => {
-                let values = among.list.iter().map(|value| value.as_literal().cloned());
-                (&*among.expr, Comparison::OneOf(values.collect::<Option<_>>()?))
+            Expr::InList(in_list) if !in_list.negated && in_list.list.len() <= MAX_VALUES => {
+                let values = in_list.list.iter().map(|value| value.as_literal().cloned());
+                (&*in_list.expr, Comparison::OneOf(values.collect::<Option<_>>()?))
             }
             Expr::Like(like) if !like.negated && !like.case_insensitive && like.escape_char.is_none() => {
-                let begin = like.pattern.as_literal()?.try_as_str()??.strip_suffix('%');
-                let begin = begin.filter(|begin| !begin.contains(['%', '_', '\\']))?;
-                (&*like.expr, Comparison::StartsWith(begin.to_owned()))
+                let prefix = like.pattern.as_literal()?.try_as_str()??.strip_suffix('%');
+                let prefix = prefix.filter(|prefix| !prefix.contains(['%', '_', '\\']))?;
+                (&*like.expr, Comparison::StartsWith(prefix.to_owned()))
             }
             Expr::IsNull(column) => (&**column, Comparison::IsNull),
             Expr::Not(column) => (&**column, is(false)),
             column => (column, is(true)),
         };
-        let part = part(column, columns)?;
-        Some(Predicate { part, ask })
+        let part = column_part(column, columns)?;
+        Some(Predicate { part, comparison })
     }
 
     fn or(self, other: Self) -> Option<Self> {
-        let values = |ask| match ask {
+        let values = |comparison| match comparison {
             Comparison::Compare(Operator::Eq, value) => Some(vec![value]),
             Comparison::OneOf(values) => Some(values),
             _ => None,
         };
-        let mut all = values(self.ask)?;
-        all.extend(values(other.ask)?);
+        let mut all = values(self.comparison)?;
+        all.extend(values(other.comparison)?);
         (self.part == other.part && all.len() <= MAX_VALUES).then_some(Predicate {
             part: self.part,
-            ask: Comparison::OneOf(all),
+            comparison: Comparison::OneOf(all),
         })
     }
 }
 
-/// The column that an expression is.
-fn part<'c>(expression: &Expr, columns: &'c [Column]) -> Option<&'c RecordPart> {
+/// Returns the record part that `expression` refers to, if it is a plain column.
+fn column_part<'c>(expression: &Expr, columns: &'c [Column]) -> Option<&'c RecordPart> {
     match expression {
         Expr::Column(named) => columns.iter().find(|it| it.name == named.name).map(|it| &it.part),
         _ => None,

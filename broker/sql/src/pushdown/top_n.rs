@@ -8,28 +8,28 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort};
 
 use crate::Result;
-use crate::read::Relation;
+use crate::read::TopicTable;
 
-/// For more rows an index is not gone through in its order.
+/// A larger limit is not pushed down to an ordered index scan.
 const MAX_ROWS: usize = 10_000;
 
-/// The first rows in a sort order.
+/// An `ORDER BY ... LIMIT` that is pushed down to a scan.
 #[derive(Debug, Clone)]
 pub(crate) struct TopN {
-    /// What the order begins with.
+    /// The first sort key.
     pub(super) column: String,
     pub(super) descending: bool,
     pub(super) nulls_first: bool,
-    /// No other column decides between rows that are equal in it.
-    pub(super) is_all: bool,
+    /// No further sort key breaks ties.
+    pub(super) is_only_key: bool,
     pub(super) rows: usize,
 }
 
-/// Does that in an optimized plan.
-pub(crate) fn mark_tops(plan: LogicalPlan) -> Result<LogicalPlan> {
+/// Attaches a [`TopN`] to each eligible scan of an optimized plan.
+pub(crate) fn push_down_top_n(plan: LogicalPlan) -> Result<LogicalPlan> {
     let marked = plan.transform_down_with_subqueries(|plan| {
         let marked = match &plan {
-            LogicalPlan::Sort(sort) => mark(sort),
+            LogicalPlan::Sort(sort) => push_down_sort(sort),
             _ => None,
         };
         Ok(marked.map_or_else(|| Transformed::no(plan), Transformed::yes))
@@ -37,41 +37,44 @@ pub(crate) fn mark_tops(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(marked?.data)
 }
 
-fn mark(sort: &Sort) -> Option<LogicalPlan> {
+fn push_down_sort(sort: &Sort) -> Option<LogicalPlan> {
     let first = sort.expr.first()?;
     let top = TopN {
         column: String::new(),
         descending: !first.asc,
         nulls_first: first.nulls_first,
-        is_all: sort.expr.len() == 1,
+        is_only_key: sort.expr.len() == 1,
         rows: sort.fetch.filter(|rows| (1..=MAX_ROWS).contains(rows))?,
     };
     let mut sort = sort.clone();
-    sort.input = below(&sort.input, place(&first.expr, &sort.input)?, top)?;
+    sort.input = push_to_scan(&sort.input, column_index(&first.expr, &sort.input)?, top)?;
     Some(LogicalPlan::Sort(sort))
 }
 
-/// The plan with its relation marked, if its column at this place is one of that, and it drops no rows that the relation does not know of.
-fn below(plan: &LogicalPlan, at: usize, top: TopN) -> Option<Arc<LogicalPlan>> {
+/// Attaches `top` to the scan below `plan`, if column `at` comes directly from that scan and all filters in between
+/// were pushed down too.
+fn push_to_scan(plan: &LogicalPlan, at: usize, top: TopN) -> Option<Arc<LogicalPlan>> {
     let mut plan = plan.clone();
     match &mut plan {
-        LogicalPlan::Projection(step) => step.input = below(&step.input, place(&step.expr[at], &step.input)?, top)?,
-        LogicalPlan::SubqueryAlias(step) => step.input = below(&step.input, at, top)?,
-        LogicalPlan::Filter(step) => {
-            let LogicalPlan::TableScan(scan) = &*step.input else {
+        LogicalPlan::Projection(node) => {
+            node.input = push_to_scan(&node.input, column_index(&node.expr[at], &node.input)?, top)?
+        }
+        LogicalPlan::SubqueryAlias(node) => node.input = push_to_scan(&node.input, at, top)?,
+        LogicalPlan::Filter(node) => {
+            let LogicalPlan::TableScan(scan) = &*node.input else {
                 return None;
             };
-            if !split_conjunction(&step.predicate)
+            if !split_conjunction(&node.predicate)
                 .into_iter()
                 .all(|it| scan.filters.contains(it))
             {
                 return None;
             }
-            step.input = below(&step.input, at, top)?;
+            node.input = push_to_scan(&node.input, at, top)?;
         }
         LogicalPlan::TableScan(scan) if scan.fetch.is_none() => {
             let provider = source_as_provider(&scan.source).ok()?;
-            let mut relation = provider.downcast_ref::<Relation>()?.clone();
+            let mut relation = provider.downcast_ref::<TopicTable>()?.clone();
             let column = scan.projected_schema.field(at).name().clone();
             relation.top = Some(TopN { column, ..top });
             scan.source = provider_as_source(Arc::new(relation));
@@ -81,11 +84,11 @@ fn below(plan: &LogicalPlan, at: usize, top: TopN) -> Option<Arc<LogicalPlan>> {
     Some(Arc::new(plan))
 }
 
-/// Which column of a plan an expression is.
-fn place(expression: &Expr, of: &LogicalPlan) -> Option<usize> {
+/// Returns the index of `expression` among the columns of `plan`, if it is a plain column.
+fn column_index(expression: &Expr, plan: &LogicalPlan) -> Option<usize> {
     match expression {
-        Expr::Alias(alias) => place(&alias.expr, of),
-        Expr::Column(column) => of.schema().maybe_index_of_column(column),
+        Expr::Alias(alias) => column_index(&alias.expr, plan),
+        Expr::Column(column) => plan.schema().maybe_index_of_column(column),
         _ => None,
     }
 }

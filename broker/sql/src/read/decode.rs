@@ -1,4 +1,4 @@
-//! Fills the columns that were asked for. Each value is gone through once, and not at all where none of its fields is wanted.
+//! Decodes records into the projected columns. A JSON value is scanned once, and only if a field is projected.
 
 use std::sync::Arc;
 
@@ -10,50 +10,50 @@ use datafusion::arrow::datatypes::SchemaRef;
 use model::json::{FieldFinder, Scanner};
 use serde_json::{Map, Value};
 
-use super::{Kind, RecordPart, Relation};
+use super::{Kind, RecordPart, TopicTable};
 use crate::{Fault, Record, Records, Result, json};
 
-/// Makes batches of some columns of a relation.
+/// Decodes records into Arrow batches for one projection of a relation.
 #[derive(Debug)]
 pub(super) struct Decoder {
-    pub(super) relation: Relation,
+    pub(super) relation: TopicTable,
     pub(super) schema: SchemaRef,
     parts: Vec<RecordPart>,
-    wanted: Node,
-    /// For the names of `wanted.inner`, if the values are known to be valid.
+    projected: FieldNode,
+    /// A fast search for the projected top-level fields. Only set if all values are known to be valid JSON.
     finder: Option<FieldFinder>,
-    /// How many of the parts are fields.
-    fields: usize,
+    /// The number of `parts` that are JSON fields.
+    field_count: usize,
 }
 
-/// The wanted fields of an object.
+/// A node in the tree of projected JSON fields.
 #[derive(Debug, Default)]
-struct Node {
-    /// Which of the wanted fields it is itself.
+struct FieldNode {
+    /// The field's index among the projected fields, if it is projected itself.
     slot: Option<usize>,
-    /// Sorted by their names.
-    inner: Vec<(String, Node)>,
+    /// Nested fields, sorted by name.
+    children: Vec<(String, FieldNode)>,
 }
 
 impl Decoder {
-    /// Of the columns at these places, which the schema has.
-    pub(super) fn new(relation: Relation, places: &[usize], schema: SchemaRef) -> Self {
-        let parts: Vec<_> = places.iter().map(|at| relation.columns[*at].part.clone()).collect();
-        let (mut wanted, mut fields) = (Node::default(), 0);
+    /// `projection` has the indexes of the columns to decode, and `schema` describes those columns.
+    pub(super) fn new(relation: TopicTable, projection: &[usize], schema: SchemaRef) -> Self {
+        let parts: Vec<_> = projection.iter().map(|at| relation.columns[*at].part.clone()).collect();
+        let (mut projected, mut field_count) = (FieldNode::default(), 0);
         for part in &parts {
             if let RecordPart::Field(path, _) = part {
-                path.iter().fold(&mut wanted, |node, name| node.child(name)).slot = Some(fields);
-                fields += 1;
+                path.iter().fold(&mut projected, |node, name| node.child(name)).slot = Some(field_count);
+                field_count += 1;
             }
         }
-        let names = wanted.inner.iter().map(|(name, _)| name.as_str());
+        let names = projected.children.iter().map(|(name, _)| name.as_str());
         Decoder {
             finder: FieldFinder::new(names).filter(|_| relation.topic.has_json_rows),
             relation,
             schema,
             parts,
-            wanted,
-            fields,
+            projected,
+            field_count,
         }
     }
 
@@ -64,19 +64,19 @@ impl Decoder {
         }
     }
 
-    /// `records` has the columns that only logs have. `parts` returns a row's key and value.
+    /// `parts` returns a row's key and value; `records` supplies partition, offset, timestamp and headers.
     fn batch<'r, R>(
         &self,
         rows: &'r [R],
         records: &[Record],
         parts: impl Fn(&'r R) -> (Option<&'r [u8]>, Option<&'r [u8]>),
     ) -> Result<RecordBatch> {
-        let mut found = vec!["null"; rows.len() * self.fields];
-        if self.fields > 0 {
-            for (row, found) in rows.iter().zip(found.chunks_mut(self.fields)) {
+        let mut found = vec!["null"; rows.len() * self.field_count];
+        if self.field_count > 0 {
+            for (row, found) in rows.iter().zip(found.chunks_mut(self.field_count)) {
                 let value = parts(row).1.unwrap_or_default();
                 let text = || str::from_utf8(value).unwrap_or_default();
-                if !self.pick_valid(value, found) && !self.wanted.pick(text(), found) {
+                if !self.extract_fast(value, found) && !self.projected.extract_fields(text(), found) {
                     found.fill("null");
                 }
             }
@@ -92,16 +92,16 @@ impl Decoder {
                     Arc::new(Int64Array::from_iter(times))
                 }
                 RecordPart::Key => Arc::new(StringArray::from_iter(
-                    rows.iter().map(|it| parts(it).0.map(json::shown)),
+                    rows.iter().map(|it| parts(it).0.map(json::text_or_hex)),
                 )),
                 RecordPart::Value => Arc::new(StringArray::from_iter(
-                    rows.iter().map(|it| parts(it).1.map(json::shown)),
+                    rows.iter().map(|it| parts(it).1.map(json::text_or_hex)),
                 )),
                 RecordPart::Headers => Arc::new(StringArray::from_iter_values(each.map(headers))),
                 RecordPart::Field(path, kind) => {
-                    let values = found.chunks_exact(self.fields).map(move |row| row[slot]);
+                    let values = found.chunks_exact(self.field_count).map(move |row| row[slot]);
                     slot += 1;
-                    self.field(path, *kind, values)?
+                    self.field_array(path, *kind, values)?
                 }
             });
         }
@@ -113,31 +113,31 @@ impl Decoder {
         )?)
     }
 
-    /// Takes the wanted fields without validating the rest of the value. Returns false if that is not possible.
-    fn pick_valid<'j>(&self, row: &'j [u8], found: &mut [&'j str]) -> bool {
+    /// Extracts the projected fields without validating the value. Returns `false` if this fast path does not apply.
+    fn extract_fast<'j>(&self, row: &'j [u8], found: &mut [&'j str]) -> bool {
         let take = |number: usize, mut value: Scanner<'j>| {
             let Some(Ok(value)) = value.value().map(str::from_utf8) else {
                 return;
             };
-            match &self.wanted.inner[number].1 {
-                Node {
+            match &self.projected.children[number].1 {
+                FieldNode {
                     slot: Some(slot),
-                    inner,
-                } if inner.is_empty() => found[*slot] = value,
-                node => node.take(value, found),
+                    children,
+                } if children.is_empty() => found[*slot] = value,
+                node => node.extract(value, found),
             }
         };
         self.finder.as_ref().is_some_and(|finder| finder.find(row, take))
     }
 
-    fn field<'j>(
+    fn field_array<'j>(
         &self,
         path: &[String],
         kind: Kind,
         values: impl ExactSizeIterator<Item = &'j str>,
     ) -> Result<ArrayRef> {
-        let check = |value: &str| self.check(path, kind, value);
-        // As in conditions on rows: the last number that there is stands for those beyond, and there is one zero.
+        let check = |value: &str| self.check_type(path, kind, value);
+        // As in the table engine, clamp out-of-range numbers to the finite range and normalize negative zero.
         let float = |number: f64| number.clamp(f64::MIN, f64::MAX) + 0.0;
         Ok(match kind {
             Kind::Bool => {
@@ -171,14 +171,14 @@ impl Decoder {
         })
     }
 
-    /// Refuses a value that its column cannot hold, and has the column be wider from now on.
-    pub(super) fn check(&self, path: &[String], kind: Kind, value: &str) -> Result<()> {
-        let wider = kind.with(Kind::of(value));
+    /// If `value` does not fit its column's type, widens the cached type and fails with [`Fault::Changed`].
+    pub(super) fn check_type(&self, path: &[String], kind: Kind, value: &str) -> Result<()> {
+        let wider = kind.widen(Kind::of(value));
         if wider == kind {
             return Ok(());
         }
-        let Relation { shapes, topic, .. } = &self.relation;
-        shapes.widen(topic, path, wider);
+        let TopicTable { schemas, topic, .. } = &self.relation;
+        schemas.widen(topic, path, wider);
         Err(Fault::Changed.because(format!(
             "the column type of field {} in {} was widened to fit the value {value:.60}; run the query again",
             path.join("."),
@@ -187,50 +187,52 @@ impl Decoder {
     }
 }
 
-impl Node {
-    fn child(&mut self, name: &str) -> &mut Node {
-        let place = self.find(name.as_bytes()).unwrap_or_else(|place| {
-            self.inner.insert(place, (name.to_owned(), Node::default()));
-            place
+impl FieldNode {
+    fn child(&mut self, name: &str) -> &mut FieldNode {
+        let index = self.find(name.as_bytes()).unwrap_or_else(|index| {
+            self.children.insert(index, (name.to_owned(), FieldNode::default()));
+            index
         });
-        &mut self.inner[place].1
+        &mut self.children[index].1
     }
 
     fn find(&self, name: &[u8]) -> Result<usize, usize> {
-        self.inner.binary_search_by(|(inner, _)| inner.as_bytes().cmp(name))
+        self.children.binary_search_by(|(inner, _)| inner.as_bytes().cmp(name))
     }
 
-    /// Takes what is wanted of an object; whether it is one. Of several fields with one name the last counts.
-    fn pick<'j>(&self, object: &'j str, found: &mut [&'j str]) -> bool {
+    /// Returns `false` if `object` is not a JSON object. Of duplicate fields, the last wins.
+    fn extract_fields<'j>(&self, object: &'j str, found: &mut [&'j str]) -> bool {
         json::fields(object, |name, value| {
-            if let Ok(place) = self.find(name) {
-                self.inner[place].1.take(value, found);
+            if let Ok(index) = self.find(name) {
+                self.children[index].1.extract(value, found);
             }
         })
     }
 
-    /// Takes the value of this node, and what is wanted inside it.
-    fn take<'j>(&self, value: &'j str, found: &mut [&'j str]) {
+    /// Stores this field's value and extracts its projected nested fields.
+    fn extract<'j>(&self, value: &'j str, found: &mut [&'j str]) {
         self.set(value, found);
-        if !self.inner.is_empty() {
-            self.pick(value, found);
+        if !self.children.is_empty() {
+            self.extract_fields(value, found);
         }
     }
 
-    /// Notes the value of this node, and forgets what was inside it.
+    /// Stores this field's value and resets its nested fields to `null`.
     fn set<'j>(&self, value: &'j str, found: &mut [&'j str]) {
         if let Some(slot) = self.slot {
             found[slot] = value;
         }
-        self.inner.iter().for_each(|(_, node)| node.set("null", found));
+        self.children.iter().for_each(|(_, node)| node.set("null", found));
     }
 }
 
-/// The headers as an object. Of several with one name the last counts.
+/// Formats a record's headers as a JSON object. Of duplicate names, the last wins.
 fn headers(record: &Record) -> String {
     let each = record.headers.iter().map(|(name, value)| {
-        let value = value.as_deref().map_or(Value::Null, |value| json::shown(value).into());
-        (json::shown(name).into_owned(), value)
+        let value = value
+            .as_deref()
+            .map_or(Value::Null, |value| json::text_or_hex(value).into());
+        (json::text_or_hex(name).into_owned(), value)
     });
     Value::Object(each.collect::<Map<_, _>>()).to_string()
 }

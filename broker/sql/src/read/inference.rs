@@ -11,21 +11,21 @@ use parking_lot::Mutex;
 
 use crate::{At, Result, Source, Topic, Wanted, json};
 
-/// Rows and bytes of a sample, and the partitions that it is taken from.
-const SAMPLE: usize = 1_000;
+/// Limits on the rows, bytes and partitions of one sample.
+const SAMPLE_ROWS: usize = 1_000;
 const SAMPLE_BYTES: usize = 8 << 20;
 const SAMPLE_PARTITIONS: usize = 50;
-/// So many fields of a value become columns, and as many of those inside them.
+/// Applies separately to top-level fields and to nested fields.
 const MAX_FIELDS: usize = 500;
-const DEEPEST: usize = 4;
-const LONGEST_NAME: usize = 255;
-/// So long a sample serves the catalogs, and so long a column stays wider for a value that a query has met.
-const SAMPLE_KEPT: Duration = Duration::from_secs(60);
-const MET_KEPT: Duration = Duration::from_secs(3_600);
-/// Of so many topics either is kept.
-const MAX_KEPT: usize = 4_096;
+const MAX_DEPTH: usize = 4;
+const MAX_NAME_BYTES: usize = 255;
+/// How long catalog queries reuse a sample, and how long a column stays widened after a query found a value that did
+/// not fit.
+const SAMPLE_TTL: Duration = Duration::from_secs(60);
+const WIDENED_TTL: Duration = Duration::from_secs(3_600);
+const MAX_CACHED_TOPICS: usize = 4_096;
 
-/// What the values of a field are. Each kind but the last also has `null`.
+/// The inferred type of a JSON field. Every type is nullable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Null,
@@ -33,14 +33,14 @@ pub(crate) enum Kind {
     Int,
     Float,
     Text,
-    /// Objects and lists.
+    /// JSON objects and arrays.
     Nested,
-    /// Anything, as text.
+    /// Values of mixed types, exposed as text.
     Mixed,
 }
 
 impl Kind {
-    /// That of a value. A whole number beyond 64 bits is most often an id, and keeps its digits as text.
+    /// The type of a JSON value. An integer beyond 64 bits is usually an id, so it becomes text to keep all digits.
     pub(crate) fn of(value: &str) -> Self {
         match value.as_bytes().first() {
             Some(b'n') => Kind::Null,
@@ -53,8 +53,8 @@ impl Kind {
         }
     }
 
-    /// The narrowest kind that has both.
-    pub(crate) fn with(self, other: Kind) -> Self {
+    /// Returns the narrowest type that can hold both types.
+    pub(crate) fn widen(self, other: Kind) -> Self {
         match (self, other) {
             (Kind::Null, kind) | (kind, Kind::Null) => kind,
             (Kind::Int, Kind::Float) | (Kind::Float, Kind::Int) => Kind::Float,
@@ -68,38 +68,38 @@ impl Kind {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InferredSchema {
     pub(crate) fields: Vec<(Vec<String>, Kind)>,
-    places: HashMap<Vec<String>, usize>,
-    /// How many are the value's own, and how many lie inside these.
+    positions: HashMap<Vec<String>, usize>,
+    /// The number of top-level fields and of nested fields.
     counts: [usize; 2],
 }
 
 impl InferredSchema {
-    fn look_at(&mut self, object: &str, path: &mut Vec<String>) {
+    fn add_object(&mut self, object: &str, path: &mut Vec<String>) {
         let mut found = Vec::new();
         if !json::fields(object, |name, value| found.push((name.to_vec(), value))) {
             return;
         }
-        let is_name = |name: &String| (1..=LONGEST_NAME).contains(&name.len()) && !name.contains('\0');
+        let is_name = |name: &String| (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains('\0');
         for (name, value) in found {
             let Some(name) = String::from_utf8(name).ok().filter(is_name) else {
                 continue;
             };
             path.push(name);
-            self.note(path, Kind::of(value));
-            if path.len() < DEEPEST {
-                self.look_at(value, path);
+            self.add_field(path, Kind::of(value));
+            if path.len() < MAX_DEPTH {
+                self.add_object(value, path);
             }
             path.pop();
         }
     }
 
-    fn note(&mut self, path: &[String], kind: Kind) {
+    fn add_field(&mut self, path: &[String], kind: Kind) {
         let count = &mut self.counts[usize::from(path.len() > 1)];
-        match self.places.get(path) {
-            Some(place) => self.fields[*place].1 = self.fields[*place].1.with(kind),
+        match self.positions.get(path) {
+            Some(index) => self.fields[*index].1 = self.fields[*index].1.widen(kind),
             None if *count < MAX_FIELDS => {
                 *count += 1;
-                self.places.insert(path.to_vec(), self.fields.len());
+                self.positions.insert(path.to_vec(), self.fields.len());
                 self.fields.push((path.to_vec(), kind));
             }
             None => {}
@@ -110,99 +110,105 @@ impl InferredSchema {
 /// The inferred schemas, by topic ID.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaCache {
-    sampled: Kept,
-    met: Kept,
+    sampled: SchemasByTopic,
+    widened: SchemasByTopic,
 }
 
-type Kept = Mutex<HashMap<u128, (Instant, Arc<InferredSchema>)>>;
+type SchemasByTopic = Mutex<HashMap<u128, (Instant, Arc<InferredSchema>)>>;
 
 impl SchemaCache {
-    /// Looks at a topic. Also says which offsets each partition has now, unless it is a table.
+    /// Infers a schema from a new sample. Also returns each partition's offset range, unless the topic is a table.
     pub(crate) async fn sample(
         &self,
         source: &dyn Source,
         topic: &Topic,
     ) -> Result<(Arc<InferredSchema>, Vec<Range<i64>>)> {
-        let (mut shape, held) = match topic.is_table {
+        let (mut schema, ranges) = match topic.is_table {
             true => {
                 let mut find = Find::all(Condition::All);
-                find.limit = Some(SAMPLE);
-                (look(source, topic, Wanted::Rows(Box::new(find))).await?, Vec::new())
+                find.limit = Some(SAMPLE_ROWS);
+                (
+                    infer_schema(source, topic, Wanted::Rows(Box::new(find))).await?,
+                    Vec::new(),
+                )
             }
-            false => of_log(source, topic).await?,
+            false => sample_log(source, topic).await?,
         };
-        for (path, kind) in kept(&self.met, topic, MET_KEPT).iter().flat_map(|met| &met.fields) {
-            shape.note(path, *kind);
+        for (path, kind) in cache_get(&self.widened, topic, WIDENED_TTL)
+            .iter()
+            .flat_map(|widened| &widened.fields)
+        {
+            schema.add_field(path, *kind);
         }
-        let shape = Arc::new(shape);
-        keep(&mut self.sampled.lock(), topic, shape.clone());
-        Ok((shape, held))
+        let schema = Arc::new(schema);
+        cache_insert(&mut self.sampled.lock(), topic, schema.clone());
+        Ok((schema, ranges))
     }
 
-    /// What a sample has shown a short while ago.
-    pub(crate) fn recent(&self, topic: &Topic) -> Option<Arc<InferredSchema>> {
-        kept(&self.sampled, topic, SAMPLE_KEPT)
+    /// Returns the cached schema, unless it has expired.
+    pub(crate) fn cached(&self, topic: &Topic) -> Option<Arc<InferredSchema>> {
+        cache_get(&self.sampled, topic, SAMPLE_TTL)
     }
 
-    /// A query has met a value that makes a field's kind this.
+    /// Widens a field to `kind`, after a query found a value that did not fit its type.
     pub(crate) fn widen(&self, topic: &Topic, path: &[String], kind: Kind) {
-        let mut met = self.met.lock();
-        let before = met.remove(&topic.id).filter(|(at, _)| at.elapsed() < MET_KEPT);
-        let mut shape = before.map(|(_, shape)| shape).unwrap_or_default();
-        Arc::make_mut(&mut shape).note(path, kind);
-        keep(&mut met, topic, shape);
+        let mut widened = self.widened.lock();
+        let before = widened.remove(&topic.id).filter(|(at, _)| at.elapsed() < WIDENED_TTL);
+        let mut schema = before.map(|(_, schema)| schema).unwrap_or_default();
+        Arc::make_mut(&mut schema).add_field(path, kind);
+        cache_insert(&mut widened, topic, schema);
     }
 }
 
-fn kept(all: &Kept, topic: &Topic, within: Duration) -> Option<Arc<InferredSchema>> {
-    let (at, shape) = all.lock().get(&topic.id).cloned()?;
-    (at.elapsed() < within).then_some(shape)
+fn cache_get(cache: &SchemasByTopic, topic: &Topic, ttl: Duration) -> Option<Arc<InferredSchema>> {
+    let (at, schema) = cache.lock().get(&topic.id).cloned()?;
+    (at.elapsed() < ttl).then_some(schema)
 }
 
-fn keep(all: &mut HashMap<u128, (Instant, Arc<InferredSchema>)>, topic: &Topic, shape: Arc<InferredSchema>) {
-    if all.len() >= MAX_KEPT {
-        all.clear();
+fn cache_insert(cache: &mut HashMap<u128, (Instant, Arc<InferredSchema>)>, topic: &Topic, schema: Arc<InferredSchema>) {
+    if cache.len() >= MAX_CACHED_TOPICS {
+        cache.clear();
     }
-    all.insert(topic.id, (Instant::now(), shape));
+    cache.insert(topic.id, (Instant::now(), schema));
 }
 
-/// Looks at the newest records; at the oldest where those show nothing, as when they were aborted.
-async fn of_log(source: &dyn Source, topic: &Topic) -> Result<(InferredSchema, Vec<Range<i64>>)> {
+/// Samples the newest records, or the oldest if the newest have no fields, for example because they were aborted.
+async fn sample_log(source: &dyn Source, topic: &Topic) -> Result<(InferredSchema, Vec<Range<i64>>)> {
     let beginnings = source.offsets(topic, At::Beginning).await?;
     let ends = source.offsets(topic, At::End).await?;
-    let held: Vec<_> = beginnings.into_iter().zip(ends).map(|(from, to)| from..to).collect();
-    let filled = (0..).zip(held.clone()).filter(|(_, offsets)| !offsets.is_empty());
-    let filled: Vec<(i32, Range<i64>)> = filled.take(SAMPLE_PARTITIONS).collect();
-    let each = (SAMPLE / filled.len().max(1)) as i64;
-    let newest = filled
+    let ranges: Vec<_> = beginnings.into_iter().zip(ends).map(|(from, to)| from..to).collect();
+    let non_empty = (0..).zip(ranges.clone()).filter(|(_, offsets)| !offsets.is_empty());
+    let non_empty: Vec<(i32, Range<i64>)> = non_empty.take(SAMPLE_PARTITIONS).collect();
+    let per_partition = (SAMPLE_ROWS / non_empty.len().max(1)) as i64;
+    let newest = non_empty
         .iter()
-        .map(|(at, all)| (*at, all.start.max(all.end - each)..all.end));
+        .map(|(at, all)| (*at, all.start.max(all.end - per_partition)..all.end));
     let newest: Vec<_> = newest.collect();
-    let is_all = newest == filled;
-    let mut shape = look(source, topic, Wanted::Records(newest)).await?;
-    if shape.fields.is_empty() && !is_all {
-        shape = look(source, topic, Wanted::Records(filled)).await?;
+    let is_all = newest == non_empty;
+    let mut schema = infer_schema(source, topic, Wanted::Records(newest)).await?;
+    if schema.fields.is_empty() && !is_all {
+        schema = infer_schema(source, topic, Wanted::Records(non_empty)).await?;
     }
-    Ok((shape, held))
+    Ok((schema, ranges))
 }
 
-async fn look(source: &dyn Source, topic: &Topic, wanted: Wanted) -> Result<InferredSchema> {
+async fn infer_schema(source: &dyn Source, topic: &Topic, wanted: Wanted) -> Result<InferredSchema> {
     let mut chunks = source.read(topic, wanted).await?;
     let (mut records, mut bytes) = (Vec::new(), 0);
-    while records.len() < SAMPLE
+    while records.len() < SAMPLE_ROWS
         && bytes < SAMPLE_BYTES
         && let Some(chunk) = chunks.try_next().await?
     {
-        let taken = chunk.into_owned().into_iter().take(SAMPLE - records.len());
+        let taken = chunk.into_owned().into_iter().take(SAMPLE_ROWS - records.len());
         records.extend(taken.inspect(|record| bytes += record.size()));
     }
     // A table returns its rows in hash order, which would change the order of its columns after a restart.
     if topic.is_table {
         records.sort_by(|one, other| one.key.cmp(&other.key));
     }
-    let mut shape = InferredSchema::default();
+    let mut schema = InferredSchema::default();
     records
         .iter()
-        .for_each(|record| shape.look_at(record.json().unwrap_or_default(), &mut Vec::new()));
-    Ok(shape)
+        .for_each(|record| schema.add_object(record.json().unwrap_or_default(), &mut Vec::new()));
+    Ok(schema)
 }

@@ -1,5 +1,5 @@
-//! A topic as a relation: [`inference`] finds out which fields its values have, [`relation`] makes columns of them, [`scan`] reads what
-//! was chosen, and [`decode`] fills the columns.
+//! Reads a topic as a relation: [`inference`] infers the fields of its values, [`relation`] maps them to columns,
+//! [`scan`] reads the chosen access path, and [`decode`] builds the Arrow batches.
 
 mod decode;
 mod inference;
@@ -7,4 +7,4 @@ mod relation;
 mod scan;
 
 pub(crate) use inference::{InferredSchema, Kind, SchemaCache};
-pub(crate) use relation::{Column, RecordPart, Relation, columns};
+pub(crate) use relation::{Column, RecordPart, TopicTable, columns};

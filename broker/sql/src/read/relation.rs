@@ -1,4 +1,4 @@
-//! The columns of a topic, and the topic as DataFusion asks it.
+//! Maps a topic to columns, and implements DataFusion's `TableProvider` for it.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -39,7 +39,7 @@ pub(crate) struct Column {
 }
 
 impl Column {
-    pub(crate) fn of(&self) -> Type {
+    pub(crate) fn sql_type(&self) -> Type {
         match self.part {
             RecordPart::Partition => Type::Int4,
             RecordPart::Offset | RecordPart::Field(_, Kind::Int) => Type::Int8,
@@ -51,10 +51,10 @@ impl Column {
     }
 }
 
-/// The columns of a topic. The record's own always have their names: a field that has one of them gets `_` behind it. Fields inside
-/// others are columns where they are among `named`, in lower case.
-pub(crate) fn columns(topic: &Topic, shape: &InferredSchema, named: &HashSet<String>) -> Vec<Column> {
-    let own = [
+/// Returns the columns of a topic. A field whose name collides with a built-in column gets a `_` suffix. A nested field
+/// becomes a column only if its lower-case path is in `referenced`.
+pub(crate) fn columns(topic: &Topic, schema: &InferredSchema, referenced: &HashSet<String>) -> Vec<Column> {
+    let builtin = [
         ("partition", RecordPart::Partition),
         ("offset", RecordPart::Offset),
         ("timestamp", RecordPart::Timestamp),
@@ -62,15 +62,15 @@ pub(crate) fn columns(topic: &Topic, shape: &InferredSchema, named: &HashSet<Str
         ("headers", RecordPart::Headers),
         ("value", RecordPart::Value),
     ];
-    let own = own.into_iter().map(|(name, part)| (name.to_owned(), part));
-    let own = own.filter(|(_, part)| !topic.is_table || matches!(part, RecordPart::Key | RecordPart::Value));
-    let mut columns: Vec<_> = own.map(|(name, part)| Column { name, part }).collect();
-    let outer = shape.fields.iter().filter(|(path, _)| path.len() == 1);
+    let builtin = builtin.into_iter().map(|(name, part)| (name.to_owned(), part));
+    let builtin = builtin.filter(|(_, part)| !topic.is_table || matches!(part, RecordPart::Key | RecordPart::Value));
+    let mut columns: Vec<_> = builtin.map(|(name, part)| Column { name, part }).collect();
+    let outer = schema.fields.iter().filter(|(path, _)| path.len() == 1);
     let outer: HashSet<&str> = outer.map(|(path, _)| path[0].as_str()).collect();
     let mut taken: HashSet<String> = columns.iter().map(|column| column.name.clone()).collect();
-    for (path, kind) in &shape.fields {
+    for (path, kind) in &schema.fields {
         let mut name = path.join(".");
-        if path.len() > 1 && (!named.contains(&name.to_lowercase()) || outer.contains(name.as_str())) {
+        if path.len() > 1 && (!referenced.contains(&name.to_lowercase()) || outer.contains(name.as_str())) {
             continue;
         }
         while taken.contains(&name) || (name != path[0] && outer.contains(name.as_str())) {
@@ -83,29 +83,29 @@ pub(crate) fn columns(topic: &Topic, shape: &InferredSchema, named: &HashSet<Str
     columns
 }
 
-/// A topic, as it was when a query began.
+/// A topic with its columns and offsets as of the start of a query.
 #[derive(Clone)]
-pub(crate) struct Relation {
+pub(crate) struct TopicTable {
     pub(crate) source: Arc<dyn Source>,
-    pub(crate) shapes: Arc<SchemaCache>,
+    pub(crate) schemas: Arc<SchemaCache>,
     pub(crate) topic: Topic,
-    /// The offsets of each partition, unless it is a table.
-    pub(crate) held: Vec<Range<i64>>,
+    /// The offset range of each partition. Empty for a table.
+    pub(crate) offsets: Vec<Range<i64>>,
     pub(crate) columns: Vec<Column>,
-    /// Only the first rows of this order are needed.
+    /// A pushed-down `ORDER BY ... LIMIT`.
     pub(crate) top: Option<TopN>,
 }
 
-impl fmt::Debug for Relation {
+impl fmt::Debug for TopicTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.topic.name)
     }
 }
 
 #[async_trait]
-impl TableProvider for Relation {
+impl TableProvider for TopicTable {
     fn schema(&self) -> SchemaRef {
-        let field = |column: &Column| Field::new(&column.name, layout(column.of()), true);
+        let field = |column: &Column| Field::new(&column.name, layout(column.sql_type()), true);
         Arc::new(Schema::new(self.columns.iter().map(field).collect::<Vec<_>>()))
     }
 
@@ -113,7 +113,7 @@ impl TableProvider for Relation {
         TableType::Base
     }
 
-    /// Conditions only narrow what is read. SQL's own rules are applied to all that comes.
+    /// Filters only narrow the scan. DataFusion applies them again, with SQL semantics, to every row read.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Planned<Vec<TableProviderFilterPushDown>> {
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }
@@ -125,8 +125,8 @@ impl TableProvider for Relation {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Planned<Arc<dyn ExecutionPlan>> {
-        let places = projection.map_or_else(|| (0..self.columns.len()).collect(), <[usize]>::to_vec);
-        let way = AccessPath::choose(self, filters, limit);
-        Ok(Arc::new(Scan::new(self.clone(), &places, way)?))
+        let indexes = projection.map_or_else(|| (0..self.columns.len()).collect(), <[usize]>::to_vec);
+        let access = AccessPath::choose(self, filters, limit);
+        Ok(Arc::new(Scan::new(self.clone(), &indexes, access)?))
     }
 }

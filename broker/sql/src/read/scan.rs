@@ -1,4 +1,4 @@
-//! Reads a topic in the way that was chosen. Chunks are decoded side by side, and come in the order in which they were read.
+//! Scans a topic along the chosen access path. Chunks are decoded in parallel and emitted in read order.
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
@@ -21,23 +21,22 @@ use model::{Condition, Find};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::Relation;
+use super::TopicTable;
 use super::decode::Decoder;
 use crate::pushdown::{AccessPath, Bounds, IndexScan, OrderedLimit};
 use crate::{At, Chunks, Fault, Record, Records, Result, Wanted, json};
 
-/// The step of a plan that reads a topic.
+/// The physical operator that reads a topic.
 #[derive(Debug)]
 pub(super) struct Scan {
     decoder: Arc<Decoder>,
-    way: Arc<AccessPath>,
+    access: Arc<AccessPath>,
     properties: Arc<PlanProperties>,
 }
 
 impl Scan {
-    /// Of the columns at these places.
-    pub(super) fn new(relation: Relation, places: &[usize], way: AccessPath) -> Result<Self> {
-        let schema = Arc::new(relation.schema().project(places)?);
+    pub(super) fn new(relation: TopicTable, projection: &[usize], access: AccessPath) -> Result<Self> {
+        let schema = Arc::new(relation.schema().project(projection)?);
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema.clone()),
             Partitioning::UnknownPartitioning(1),
@@ -45,8 +44,8 @@ impl Scan {
             Boundedness::Bounded,
         );
         Ok(Scan {
-            decoder: Arc::new(Decoder::new(relation, places, schema)),
-            way: Arc::new(way),
+            decoder: Arc::new(Decoder::new(relation, projection, schema)),
+            access: Arc::new(access),
             properties: Arc::new(properties),
         })
     }
@@ -56,7 +55,13 @@ impl DisplayAs for Scan {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Decoder { relation, schema, .. } = &*self.decoder;
         let names: Vec<_> = schema.fields().iter().map(|field| field.name().as_str()).collect();
-        write!(f, "Read {} ({}): {}", relation.topic.name, names.join(", "), self.way)
+        write!(
+            f,
+            "Read {} ({}): {}",
+            relation.topic.name,
+            names.join(", "),
+            self.access
+        )
     }
 }
 
@@ -92,8 +97,8 @@ impl ExecutionPlan for Scan {
             memory: MemoryConsumer::new("Read").register(context.memory_pool()),
             batches: stream.tx(),
         };
-        let way = self.way.clone();
-        stream.spawn(async move { Ok(reader.run(&way).await?) });
+        let access = self.access.clone();
+        stream.spawn(async move { Ok(reader.run(&access).await?) });
         Ok(stream.build())
     }
 }
@@ -106,12 +111,12 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(mut self, way: &AccessPath) -> Result<()> {
-        match way {
+    async fn run(mut self, access: &AccessPath) -> Result<()> {
+        match access {
             AccessPath::All(limit) => {
                 let mut find = Find::all(Condition::All);
                 find.limit = *limit;
-                let mut chunks = self.read(rows(find)).await?;
+                let mut chunks = self.read(scan_request(find)).await?;
                 while let Some(chunk) = chunks.try_next().await? {
                     self.decode(chunk).await?;
                 }
@@ -120,64 +125,69 @@ impl Reader {
                 for key in keys {
                     let mut find = Find::all(Condition::All);
                     find.key = Some(key.clone().into_bytes());
-                    // Where keys are numbers, `07` finds the row of `7`.
-                    self.pass(rows(find), |row| row.key.as_deref() == Some(key.as_bytes()))
+                    // Compare the key again: with numeric keys, looking up `07` returns the row with key `7`.
+                    self.scan_filtered(scan_request(find), |row| row.key.as_deref() == Some(key.as_bytes()))
                         .await?;
                 }
             }
-            AccessPath::Index(indexed) => self.by_index(indexed).await?,
-            AccessPath::Log(bounds) => self.of_log(bounds).await?,
+            AccessPath::Index(indexed) => self.scan_index(indexed).await?,
+            AccessPath::Log(bounds) => self.scan_log(bounds).await?,
         }
-        self.hand_on(0).await
+        self.drain(0).await
     }
 
-    async fn by_index(&mut self, indexed: &IndexScan) -> Result<()> {
+    async fn scan_index(&mut self, indexed: &IndexScan) -> Result<()> {
         for probe in &indexed.probes {
-            let chunks = self.read(rows(probe.find.clone())).await?;
+            let chunks = self.read(scan_request(probe.find.clone())).await?;
             let found: Vec<Record> = chunks.map_ok(Records::into_owned).try_concat().await?;
             for value in found.iter().filter_map(|row| field(row, &probe.path)) {
-                self.decoder.check(&probe.path, probe.kind, value)?;
+                self.decoder.check_type(&probe.path, probe.kind, value)?;
             }
         }
-        match &indexed.first {
-            Some(first) => self.in_order(&indexed.condition, first).await,
-            None => self.pass(rows(Find::all(indexed.condition.clone())), |_| true).await,
+        match &indexed.top_n {
+            Some(top_n) => self.scan_top_n(&indexed.condition, top_n).await,
+            None => {
+                self.scan_filtered(scan_request(Find::all(indexed.condition.clone())), |_| true)
+                    .await
+            }
         }
     }
 
-    /// The first rows of an order, and those that SQL may put before some of them.
-    async fn in_order(&mut self, condition: &Condition, first: &OrderedLimit) -> Result<()> {
+    /// Reads the first rows in index order, plus the ties and NULLs that SQL may sort before some of them.
+    async fn scan_top_n(&mut self, condition: &Condition, top_n: &OrderedLimit) -> Result<()> {
         let (mut keys, mut last) = (HashSet::<Option<Bytes>>::new(), None);
-        let noted = |row: &Record| {
-            last = field(row, &first.path).map(str::to_owned);
+        let track = |row: &Record| {
+            last = field(row, &top_n.path).map(str::to_owned);
             keys.insert(row.key.as_deref().map(Bytes::copy_from_slice))
         };
-        self.pass(rows(first.find(condition)), noted).await?;
-        for find in first.rest(condition, keys.len(), last.as_deref()) {
-            self.pass(rows(find), |row| !keys.contains(&row.key)).await?;
+        self.scan_filtered(scan_request(top_n.find(condition)), track).await?;
+        for find in top_n.remaining_finds(condition, keys.len(), last.as_deref()) {
+            self.scan_filtered(scan_request(find), |row| !keys.contains(&row.key))
+                .await?;
         }
         Ok(())
     }
 
-    async fn of_log(&mut self, bounds: &Bounds) -> Result<()> {
-        let Relation {
-            source, topic, held, ..
+    async fn scan_log(&mut self, bounds: &Bounds) -> Result<()> {
+        let TopicTable {
+            source, topic, offsets, ..
         } = &self.decoder.relation;
-        let in_time = match bounds.since() {
+        let time_offsets = match bounds.min_timestamp() {
             Some(since) => source.offsets(topic, At::Time(since)).await?,
             None => Vec::new(),
         };
-        let wanted = Wanted::Records(bounds.offsets(held, &in_time));
-        self.pass(wanted, |record| bounds.has_time(record.timestamp)).await
+        let wanted = Wanted::Records(bounds.offsets(offsets, &time_offsets));
+        self.scan_filtered(wanted, |record| bounds.contains_timestamp(record.timestamp))
+            .await
     }
 
     async fn read(&self, wanted: Wanted) -> Result<Chunks> {
-        let Relation { source, topic, .. } = &self.decoder.relation;
+        let TopicTable { source, topic, .. } = &self.decoder.relation;
         source.read(topic, wanted).await
     }
 
-    /// Reads, and has decoded what is to be kept.
-    async fn pass(&mut self, wanted: Wanted, mut keep: impl FnMut(&Record) -> bool) -> Result<()> {
+    /// Reads `wanted`, and decodes the records for which `keep` returns true.
+    async fn scan_filtered(&mut self, wanted: Wanted, mut keep: impl FnMut(&Record) -> bool) -> Result<()> {
         let mut chunks = self.read(wanted).await?;
         while let Some(mut chunk) = chunks.try_next().await?.map(Records::into_owned) {
             chunk.retain(&mut keep);
@@ -194,12 +204,12 @@ impl Reader {
             let _memory = memory;
             decoder.decode(&chunk)
         }));
-        self.hand_on(Handle::current().metrics().num_workers()).await
+        self.drain(Handle::current().metrics().num_workers()).await
     }
 
-    /// Hands on batches until so many are left in the works.
-    async fn hand_on(&mut self, left: usize) -> Result<()> {
-        while self.decoding.len() > left
+    /// Emits decoded batches in order until at most `max_pending` decode tasks remain.
+    async fn drain(&mut self, max_pending: usize) -> Result<()> {
+        while self.decoding.len() > max_pending
             && let Some(decoding) = self.decoding.pop_front()
         {
             let batch = decoding
@@ -212,7 +222,7 @@ impl Reader {
     }
 }
 
-fn rows(find: Find) -> Wanted {
+fn scan_request(find: Find) -> Wanted {
     Wanted::Rows(Box::new(Find { scan: true, ..find }))
 }
 

@@ -1,6 +1,6 @@
-//! The form of a correlated subquery that is interpreted for each outer row, because planning it each time would take far longer.
+//! A correlated subquery that is interpreted for each outer row, because replanning it would be far slower.
 //!
-//! Its uncorrelated parts run once. Their rows are stored by the values that equalities compare with outer columns.
+//! Its uncorrelated parts run once, and their rows are hashed on the inner sides of the correlated equalities.
 
 use std::collections::BTreeSet;
 
@@ -16,18 +16,18 @@ pub(crate) struct Inline {
 
 pub(crate) enum Step {
     Run(Op),
-    /// The relation has the columns, then one key for each scalar.
+    /// An uncorrelated part that runs once. Its output is the node's columns, followed by one hash key per scalar.
     Stored(Relation, StoredRows),
 }
 
 impl Inline {
-    /// None if a correlated operator needs DataFusion.
-    pub(super) fn of(relation: &Relation, next_id: &mut Id) -> Option<Inline> {
+    /// Returns `None` if a correlated operator needs DataFusion.
+    pub(super) fn try_new(relation: &Relation, next_id: &mut Id) -> Option<Inline> {
         let mut used = relation.columns.iter().map(|column| column.id).collect();
         Inline::build(relation, &mut used, next_id)
     }
 
-    /// `used` has the columns that the operators above it need.
+    /// `used` holds the columns that the operators above `relation` need.
     fn build(relation: &Relation, used: &mut BTreeSet<Id>, next_id: &mut Id) -> Option<Inline> {
         let is_correlated = |relation: &Relation| !relation.outer_columns().is_empty();
         if !is_correlated(relation) && !relation.is_unit() {
@@ -143,7 +143,7 @@ impl Inline {
         })
     }
 
-    /// Its parts that run once.
+    /// Returns the uncorrelated parts, which run once.
     pub(crate) fn stored_relations(&self) -> Vec<&Relation> {
         match &self.step {
             Step::Stored(relation, _) => vec![relation],

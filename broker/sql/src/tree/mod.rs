@@ -13,4 +13,4 @@ pub(crate) use scalar::{
     AggregateCall, Cache, Comparison, Direction, Id, Kind, Overload, Reducer, RowIndex, Scalar, Shared, WindowCall,
     is_native,
 };
-pub(crate) use subquery::{Keyed, Mode, Subquery};
+pub(crate) use subquery::{Decorrelated, Mode, Subquery};

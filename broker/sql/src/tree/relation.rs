@@ -15,23 +15,23 @@ pub(crate) struct Relation {
     pub(crate) op: Op,
     pub(crate) inputs: Vec<Relation>,
     pub(crate) scalars: Vec<Scalar>,
-    /// Its output.
+    /// The output columns.
     pub(crate) columns: Vec<Column>,
 }
 
-/// What an operator does with its scalars.
+/// The kind of a relational operator, which determines the meaning of [`Relation::scalars`].
 #[derive(Debug, Clone)]
 pub(crate) enum Op {
     Scan(Arc<dyn TableProvider>),
-    /// The scalars are this many rows, one after another.
+    /// A `VALUES` list with this many rows. The scalars are its cells in row-major order.
     Values(usize),
-    /// One scalar per column.
+    /// Computes each output column from one scalar.
     Project,
     Filter,
     Join(JoinType),
-    /// One scalar per column: an aggregate call, or else a grouping key.
+    /// Each output column has one scalar: a grouping key or an aggregate call.
     Aggregate,
-    /// Adds one column per scalar.
+    /// Appends one column per window function call.
     Window,
     /// Adds one column per set-returning scalar, and one that numbers their rows. If outer, it keeps input rows with empty sets.
     Unnest {
@@ -82,14 +82,14 @@ impl Relation {
         matches!(self.op, Op::Values(1)) && self.columns.is_empty()
     }
 
-    /// Applies an operator that keeps the columns, and adds these.
+    /// Applies an operator that keeps the input columns and appends `added`.
     pub(crate) fn then(self, op: Op, scalars: Vec<Scalar>, added: &[Column]) -> Self {
         let columns = [&self.columns, added].concat();
         Relation::new(op, [self], scalars, columns)
     }
 
     pub(crate) fn filter(self, condition: Scalar) -> Self {
-        match condition == Scalar::truth(true) {
+        match condition == Scalar::boolean(true) {
             true => self,
             false => self.then(Op::Filter, vec![condition], &[]),
         }
@@ -119,10 +119,10 @@ impl Relation {
         self.columns.iter().any(|column| column.id == id)
     }
 
-    /// A value by which DataFusion sorts this relation as PostgreSQL sorts it by `key`.
+    /// Returns an expression that DataFusion sorts in the order that PostgreSQL gives `key`.
     pub(crate) fn sort_key(&self, key: &Scalar) -> Scalar {
         match key.kind {
-            // A topic has no negative zero, and an index can serve only a plain column.
+            // Scanned floats are never negative zero, and an index can serve only a plain column.
             Kind::Column(id) if self.is_scanned(id) => key.clone().comparable(),
             _ if matches!(key.of, Type::Float4 | Type::Float8) => Scalar::new(key.of, Kind::SortKey, [key.clone()]),
             _ => key.clone().comparable(),
@@ -146,7 +146,7 @@ impl Relation {
         self.inputs.iter().for_each(|input| input.visit(each));
     }
 
-    /// Its subqueries, without those inside them.
+    /// Returns the relation's subqueries, excluding nested ones.
     pub(crate) fn subqueries(&self) -> Vec<&Subquery> {
         let mut all = Vec::new();
         self.visit(&mut |part| {
@@ -161,7 +161,7 @@ impl Relation {
         test(&self.op) || self.inputs.iter().any(|input| input.contains(test))
     }
 
-    /// The columns of enclosing queries that it uses.
+    /// Returns the columns of enclosing queries that the relation references.
     pub(crate) fn outer_columns(&self) -> BTreeMap<Id, Type> {
         let mut outer: BTreeMap<_, _> = self.inputs.iter().flat_map(Relation::outer_columns).collect();
         let mut note = |part: &Scalar| match part.kind {
@@ -182,7 +182,7 @@ impl Relation {
         is_volatile
     }
 
-    /// The number of its operators and scalar parts, with those of subqueries.
+    /// A weighted count of the operators and expression nodes, including those of subqueries.
     pub(crate) fn size(&self) -> usize {
         let mut size = self.columns.len() + 50;
         for scalar in &self.scalars {

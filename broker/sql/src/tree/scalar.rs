@@ -1,4 +1,4 @@
-//! Expressions.
+//! Bound scalar expressions.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashSet};
@@ -15,7 +15,7 @@ use crate::execute::LibraryCall;
 /// Identifies a column within a query.
 pub(crate) type Id = usize;
 
-/// An expression.
+/// A typed expression tree.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Scalar {
     pub(crate) of: Type,
@@ -32,13 +32,13 @@ pub(crate) enum Kind {
     Parameter(usize),
     Function(Overload),
     Library(Arc<LibraryCall>),
-    /// With the type's modifiers.
+    /// A cast with the target type's modifiers, such as the length in `varchar(10)`.
     Cast(Vec<i64>),
-    /// NULL if the cast fails.
+    /// A cast that returns NULL on failure.
     TryCast(Vec<i64>),
     /// The result of `->` on a text column: it is displayed as text, and compared as `jsonb`.
     JsonText,
-    /// Both operands have one type.
+    /// Compares two operands of the same type.
     Compare(Comparison),
     NotDistinct,
     And,
@@ -47,30 +47,30 @@ pub(crate) enum Kind {
     IsNull {
         negated: bool,
     },
-    /// Pairs of condition and result, then the default.
+    /// The operands are pairs of condition and result, followed by the default.
     Case,
     Coalesce,
-    /// The operand that compares like this with all others.
+    /// `LEAST` for `Ordering::Less`, `GREATEST` for `Ordering::Greater`.
     Extreme(Ordering),
     Array,
     Record(Vec<String>),
-    /// The field of a record, or the column of a row in an array.
+    /// Selects a field by index from a record, or from a row that is stored as an array.
     Field(usize),
-    /// Evaluates the first operand once, and the second with that as `Local(0)`.
+    /// Evaluates the first operand once, and binds it as `Local(0)` while evaluating the second.
     Let,
-    /// Counts outwards from the innermost `Let` or `Quantified`.
+    /// A variable bound by an enclosing `Let` or `Quantified`, with 0 the innermost.
     Local(usize),
-    /// A value, an array, and a test of `Local(1)`, the value, against `Local(0)`, each element.
+    /// `ANY` or `ALL`. Operands: a value, an array, and a test of the value (`Local(1)`) and an element (`Local(0)`).
     Quantified {
         is_all: bool,
     },
-    /// A value and an array. If the array is the same for all rows, this holds the sort keys of its elements.
+    /// Tests whether a value is in an array. The elements' sort keys are cached if the array is constant.
     In(Option<Cache<HashSet<Vec<u8>>>>),
-    /// The fields of a row, then an uncorrelated subquery whose columns have their types.
+    /// `(a, b) IN (SELECT ...)`. Operands: the row's fields, then an uncorrelated subquery with matching types.
     InRows(Cache<RowIndex>),
-    /// Bytes that order as the value does; for a float, the float without a negative zero.
+    /// Encodes the operand as order-preserving bytes. A float stays a float, with negative zero normalized.
     SortKey,
-    /// The operands are its parameters or keys.
+    /// The operands are the values of the subquery's parameters, then of its keys.
     Subquery(Shared<Subquery>),
     /// Combines arrays of rows into one, padding the shorter with NULL, and numbers the rows.
     Zip,
@@ -110,7 +110,7 @@ pub(crate) struct AggregateCall {
 #[derive(Debug, Clone)]
 pub(crate) enum Reducer {
     Rowwise(&'static Aggregate),
-    /// One of DataFusion's, which skip rows whose first argument is NULL.
+    /// A DataFusion aggregate. These skip rows whose first argument is NULL.
     Native(Arc<AggregateUDF>),
     Window(Arc<WindowUDF>),
 }
@@ -137,7 +137,7 @@ pub(crate) struct RowIndex {
     pub(crate) with_nulls: Vec<usize>,
 }
 
-/// Equal only to its own clones.
+/// An `Arc` that is compared and hashed by pointer.
 pub(crate) struct Shared<T>(pub(crate) Arc<T>);
 
 /// Filled during execution, and ignored when expressions are compared.
@@ -163,24 +163,24 @@ impl Scalar {
         Scalar::constant(of, Value::Null)
     }
 
-    pub(crate) fn truth(truth: bool) -> Self {
-        Scalar::constant(Type::Bool, truth)
+    pub(crate) fn boolean(value: bool) -> Self {
+        Scalar::constant(Type::Bool, value)
     }
 
-    pub(crate) fn test(kind: Kind, operands: impl Into<Vec<Scalar>>) -> Self {
+    pub(crate) fn predicate(kind: Kind, operands: impl Into<Vec<Scalar>>) -> Self {
         Scalar::new(Type::Bool, kind, operands)
     }
 
     pub(crate) fn all(conditions: impl IntoIterator<Item = Scalar>) -> Self {
         let mut conditions: Vec<_> = conditions.into_iter().flat_map(Scalar::conjuncts).collect();
         match conditions.len() {
-            0 => Scalar::truth(true),
+            0 => Scalar::boolean(true),
             1 => conditions.remove(0),
-            _ => Scalar::test(Kind::And, conditions),
+            _ => Scalar::predicate(Kind::And, conditions),
         }
     }
 
-    /// The conditions that must all hold.
+    /// Flattens nested `AND`s into a list of conditions.
     pub(crate) fn conjuncts(self) -> Vec<Scalar> {
         match self.kind {
             Kind::And => self.operands.into_iter().flat_map(Scalar::conjuncts).collect(),
@@ -189,15 +189,15 @@ impl Scalar {
         }
     }
 
-    /// Itself if the condition holds, otherwise NULL.
+    /// Builds `CASE WHEN condition THEN self END`.
     pub(crate) fn only_if(self, condition: Scalar) -> Self {
-        match condition == Scalar::truth(true) {
+        match condition == Scalar::boolean(true) {
             true => self,
             false => Scalar::new(self.of, Kind::Case, [condition, self.clone(), Scalar::null(self.of)]),
         }
     }
 
-    /// A value that DataFusion orders as PostgreSQL orders this one.
+    /// Returns an expression that DataFusion sorts in the order that PostgreSQL gives `self`.
     pub(crate) fn comparable(self) -> Self {
         match is_native(self.of) {
             true => self,
@@ -259,7 +259,7 @@ impl Kind {
 }
 
 impl Comparison {
-    pub(crate) fn of(symbol: &str) -> Option<Self> {
+    pub(crate) fn from_symbol(symbol: &str) -> Option<Self> {
         Some(match symbol {
             "=" => Comparison::Equal,
             "<>" | "!=" => Comparison::NotEqual,
@@ -299,7 +299,7 @@ impl Reducer {
     }
 }
 
-/// The operands decide among the overloads of a name.
+/// Comparing names is enough, because the operands determine the overload.
 impl PartialEq for Reducer {
     fn eq(&self, other: &Self) -> bool {
         self.name() == other.name()

@@ -1,7 +1,8 @@
 //! Subqueries in expressions.
 //!
-//! If only equalities in its `WHERE` correlate a subquery, it runs once for all keys. Any other correlated subquery runs for each distinct
-//! set of parameters: [inline](Inline) if it can, otherwise with a new plan.
+//! A subquery that is correlated only by equalities in its `WHERE` is decorrelated, and runs once for all keys. Any
+//! other correlated subquery runs for each distinct set of parameters: [inline](Inline) if possible, otherwise with a
+//! new plan.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,16 +15,16 @@ use crate::execute::SubqueryResults;
 pub(crate) struct Subquery {
     pub(crate) mode: Mode,
     pub(crate) relation: Relation,
-    /// The outer columns that it uses. The first operands are their values.
+    /// The outer columns that the subquery references. Their values are the expression's first operands.
     pub(crate) parameters: Vec<Id>,
-    pub(crate) keyed: Option<Keyed>,
+    pub(crate) keyed: Option<Decorrelated>,
     pub(crate) inline: Option<Inline>,
     pub(crate) is_volatile: bool,
     pub(crate) size: usize,
     pub(crate) results: SubqueryResults,
 }
 
-/// The value that a subquery's rows become.
+/// How a subquery's rows are converted to a single value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Scalar,
@@ -34,12 +35,12 @@ pub(crate) enum Mode {
     Rows,
 }
 
-/// The uncorrelated form of a subquery. The last operands are the values of its keys.
-pub(crate) struct Keyed {
-    /// Has the subquery's columns, and the keys.
+/// The decorrelated form of a subquery. The values of its keys are the expression's last operands.
+pub(crate) struct Decorrelated {
+    /// Produces the subquery's columns followed by the key columns.
     pub(crate) relation: Relation,
     pub(crate) keys: Vec<Column>,
-    /// Rows per key.
+    /// The maximum number of rows per key.
     pub(crate) limit: usize,
 }
 
@@ -49,24 +50,24 @@ struct Decorrelation<'a> {
     keys: Vec<Column>,
     operands: Vec<Scalar>,
     limit: usize,
-    /// An aggregate without `GROUP BY` returns a row even for a key that has none.
-    has_total: bool,
+    /// The subquery has an aggregate without `GROUP BY`, which returns a row even for a key with no input rows.
+    has_global_agg: bool,
 }
 
 impl Subquery {
     pub(crate) fn scalar(of: Type, mode: Mode, relation: Relation, next_id: &mut Id) -> Scalar {
         let (outer, is_volatile) = (relation.outer_columns(), relation.is_volatile());
-        let (keys, operands, limit, has_total) = (Vec::new(), Vec::new(), usize::MAX, false);
+        let (keys, operands, limit, has_global_agg) = (Vec::new(), Vec::new(), usize::MAX, false);
         let mut state = Decorrelation {
             outer: &outer,
             next_id,
             keys,
             operands,
             limit,
-            has_total,
+            has_global_agg,
         };
         let keyed = (!outer.is_empty() && !is_volatile).then(|| state.pull_up(relation.clone(), true));
-        let keyed = keyed.flatten().map(|relation| Keyed {
+        let keyed = keyed.flatten().map(|relation| Decorrelated {
             relation,
             keys: state.keys,
             limit: state.limit,
@@ -75,7 +76,9 @@ impl Subquery {
         operands.extend(state.operands.into_iter().filter(|_| keyed.is_some()));
         let subquery = Subquery {
             mode,
-            inline: (!outer.is_empty()).then(|| Inline::of(&relation, next_id)).flatten(),
+            inline: (!outer.is_empty())
+                .then(|| Inline::try_new(&relation, next_id))
+                .flatten(),
             size: relation.size(),
             relation,
             parameters: outer.keys().copied().collect(),
@@ -88,7 +91,7 @@ impl Subquery {
 }
 
 impl Decorrelation<'_> {
-    /// Removes the correlated equalities, and passes their inner sides up as columns. `is_top`: only projections follow.
+    /// Replaces correlated equalities with key columns for their inner sides. If `is_top`, only projections are above.
     fn pull_up(&mut self, mut relation: Relation, is_top: bool) -> Option<Relation> {
         let [input] = <[_; 1]>::try_from(std::mem::take(&mut relation.inputs)).ok()?;
         if input.outer_columns().is_empty() {
@@ -105,13 +108,14 @@ impl Decorrelation<'_> {
                 return Some(input);
             }
             (Op::Project | Op::Aggregate, scalars) => {
-                self.has_total |=
+                self.has_global_agg |=
                     matches!(relation.op, Op::Aggregate) && scalars.iter().all(|it| it.kind.is_aggregate());
                 relation.scalars.extend(self.keys.iter().map(|key| key.read()));
             }
             (Op::Sort(_), _) => {}
-            // A key that this removed would look like one without rows, whose total may pass.
-            (Op::Filter, _) if !self.has_total => {}
+            // Above a global aggregate, a filtered-out key would look like a key without rows, whose empty aggregate
+            // may pass the filter.
+            (Op::Filter, _) if !self.has_global_agg => {}
             _ => return None,
         }
         relation.columns.extend(&self.keys);
@@ -129,7 +133,7 @@ impl Decorrelation<'_> {
             if self.is_correlated(&inner) {
                 std::mem::swap(&mut inner, &mut outer);
             }
-            // With NULL parameters the original must then find no row: that gives the result for missing keys.
+            // Missing keys get the original subquery's result for NULL parameters, so NULL must match no row.
             let is_outer = outer.columns().iter().all(|id| self.outer.contains_key(id));
             if self.is_correlated(&inner) || !is_outer || !is_strict(&outer) {
                 return None;
@@ -151,7 +155,7 @@ impl Decorrelation<'_> {
     }
 }
 
-/// Whether it is NULL if all columns are.
+/// Whether the expression is NULL whenever all its columns are NULL.
 fn is_strict(scalar: &Scalar) -> bool {
     match &scalar.kind {
         Kind::Column(_) => true,

@@ -1,11 +1,11 @@
-//! What the columns are, and what is in them.
+//! Tests of result columns and values.
 
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use super::memory::SECRET;
-use super::{LIMITS, Memory, ask, rows};
+use super::{LIMITS, Memory, rows, run};
 use sql::{Engine, Fault, Record};
 
 fn names(answer: &Value) -> Vec<&str> {
@@ -14,13 +14,13 @@ fn names(answer: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn fields_are_columns_by_their_own_names() {
+async fn json_fields_become_columns_with_their_original_names() {
     let row = r#"{"userId":7,"user":"bo","key":"own","value":1.5,"address":{"zip":"0150","geo":{"lat":59.9}},"tags":["a","b"]}"#;
     let source = Memory::default()
         .table("Shop.orders-v1", "", [row])
         .table("a.b", "", [row]);
     let (engine, source) = (Engine::new(LIMITS), Arc::new(source));
-    let all = ask(&engine, &source, "select * from \"Shop.orders-v1\"").await.unwrap();
+    let all = run(&engine, &source, "select * from \"Shop.orders-v1\"").await.unwrap();
     assert_eq!(
         names(&all),
         ["key", "userId", "user", "key_", "value_", "address", "tags", "value"]
@@ -31,7 +31,7 @@ async fn fields_are_columns_by_their_own_names() {
     assert_eq!(rows(&engine, &source, query).await, expected);
     let query =
         "select count(*), count(*), 1, 1, max(userId) as userId, current_user from public.\"a.b\" order by count";
-    let answer = ask(&engine, &source, query).await.unwrap();
+    let answer = run(&engine, &source, query).await.unwrap();
     assert_eq!(
         names(&answer),
         ["count", "count", "?column?", "?column?", "userId", "current_user"]
@@ -40,7 +40,7 @@ async fn fields_are_columns_by_their_own_names() {
 }
 
 #[tokio::test]
-async fn what_the_sample_lacks_is_never_summed_wrongly() {
+async fn values_outside_the_sample_widen_the_column_type() {
     let behind_sample = |last: &str| {
         let values = std::iter::repeat_n(r#"{"n":1}"#, 1_500).chain([last]);
         Arc::new(Memory::default().table("t", "", values))
@@ -56,9 +56,9 @@ async fn what_the_sample_lacks_is_never_summed_wrongly() {
         json!([[9_223_372_036_854_777_307_u64]])
     );
     let odd = behind_sample(r#"{"n":"2","rare":true}"#);
-    assert_eq!(ask(&engine, &odd, sum).await.unwrap_err().fault, Fault::Invalid);
+    assert_eq!(run(&engine, &odd, sum).await.unwrap_err().fault, Fault::Invalid);
     assert_eq!(rows(&engine, &odd, "select sum(n::int) from t").await, json!([[1502]]));
-    let lacking = ask(&engine, &odd, "select rare from t").await.unwrap_err();
+    let lacking = run(&engine, &odd, "select rare from t").await.unwrap_err();
     assert!(
         lacking.fault == Fault::NoColumn && lacking.message.contains("value ->> "),
         "{lacking}"
@@ -70,7 +70,7 @@ async fn what_the_sample_lacks_is_never_summed_wrongly() {
 }
 
 #[tokio::test]
-async fn whole_numbers_never_wrap_around() {
+async fn integer_overflow_is_an_error() {
     let values = [
         r#"{"n":9223372036854775807,"m":1}"#,
         r#"{"n":-9223372036854775808,"m":2}"#,
@@ -90,7 +90,7 @@ async fn whole_numbers_never_wrap_around() {
         "select a.key from t a join t b on a.n + 1 = b.n",
         "select (select max(n + 1) from t)",
     ] {
-        let refused = ask(&engine, &source, query).await.unwrap_err();
+        let refused = run(&engine, &source, query).await.unwrap_err();
         assert!(
             refused.fault == Fault::Data && refused.message.contains("numeric"),
             "{query}: {refused}"
@@ -133,7 +133,7 @@ async fn whole_numbers_never_wrap_around() {
 }
 
 #[tokio::test]
-async fn records_show_all_that_they_have() {
+async fn topic_columns_expose_offset_key_headers_and_timestamp() {
     let record = |offset: i64, key: &'static [u8], value: Option<&'static str>| Record {
         offset,
         timestamp: offset * 40_000,
@@ -171,7 +171,7 @@ async fn records_show_all_that_they_have() {
 }
 
 #[tokio::test]
-async fn fields_are_told_to_who_may_read_them() {
+async fn fields_are_listed_only_with_read_permission() {
     let source = Memory::default()
         .table(SECRET, "", [r#"{"pin":1}"#])
         .table("open", "", [r#"{"n":1}"#]);
@@ -188,7 +188,7 @@ async fn fields_are_told_to_who_may_read_them() {
         "select (select max(key) from secret) from open",
     ] {
         assert_eq!(
-            ask(&engine, &source, query).await.unwrap_err().fault,
+            run(&engine, &source, query).await.unwrap_err().fault,
             Fault::Denied,
             "{query}"
         );

@@ -9,7 +9,7 @@ use super::{LIMITS, rows};
 use sql::Engine;
 
 #[tokio::test]
-async fn every_listed_table_has_its_listed_columns() {
+async fn pg_attribute_matches_describe_for_every_table() {
     let source = Arc::new(Memory::default().table("users", "", [r#"{"n":1}"#]));
     let engine = Engine::new(LIMITS);
     let query = "select attrelid::regclass, json_agg(array[attname::text, format_type(atttypid, null)] order by attnum) \
@@ -38,7 +38,7 @@ async fn topics_with_unusual_names_are_found() {
 }
 
 #[tokio::test]
-async fn privileges_follow_the_right_to_read() {
+async fn table_privileges_reflect_read_acls() {
     let source = Memory::default()
         .table(SECRET, "", [r#"{"pin":1}"#])
         .table("open", "", ["{}"]);

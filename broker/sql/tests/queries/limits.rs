@@ -1,4 +1,4 @@
-//! Nothing is written, and no query takes more than it may.
+//! Tests that SQL is read-only and that queries respect their resource limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::memory::BROKEN;
-use super::{LIMITS, Memory, ask, rows};
+use super::{LIMITS, Memory, rows, run};
 use sql::{Engine, Fault, Limits};
 
-const ENDLESS: &str = "select max(value % 7) from generate_series(1, 9000000000000000000)";
+const ENDLESS_QUERY: &str = "select max(value % 7) from generate_series(1, 9000000000000000000)";
 
 #[tokio::test]
-async fn nothing_but_topics_is_read_and_nothing_is_written() {
+async fn rejects_writes_and_file_access() {
     let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default().table("t", "", ["{}"])));
     for (query, fault) in [
         (
@@ -28,17 +28,17 @@ async fn nothing_but_topics_is_read_and_nothing_is_written() {
         ("select 1; select 2", Fault::Invalid),
         ("select repeat('x', 2000000000)", Fault::Memory),
     ] {
-        assert_eq!(ask(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
+        assert_eq!(run(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
     }
     assert!(
-        ask(&engine, &source, "with w as (delete from t returning key) table w")
+        run(&engine, &source, "with w as (delete from t returning key) table w")
             .await
             .is_err()
     );
 }
 
 #[tokio::test]
-async fn the_deepest_query_is_answered_and_a_deeper_one_refused() {
+async fn rejects_queries_beyond_the_complexity_limits() {
     let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default()));
     let sum = |count: usize| format!("select 0{}", "+1".repeat(count));
     assert_eq!(rows(&engine, &source, &sum(199)).await, json!([[199]]));
@@ -58,7 +58,7 @@ async fn the_deepest_query_is_answered_and_a_deeper_one_refused() {
         " ".repeat(300_000),
     ] {
         assert_eq!(
-            ask(&engine, &source, &query).await.unwrap_err().fault,
+            run(&engine, &source, &query).await.unwrap_err().fault,
             Fault::TooLarge,
             "{query:.40}"
         );
@@ -80,7 +80,7 @@ async fn a_condition_over_many_projections_is_planned_quickly() {
 }
 
 #[tokio::test]
-async fn a_query_that_ends_badly_gives_back_its_place_and_its_memory() {
+async fn failed_query_releases_its_permit_and_memory() {
     let limits = Limits {
         queries: 1,
         memory_bytes: 1 << 20,
@@ -91,21 +91,21 @@ async fn a_query_that_ends_badly_gives_back_its_place_and_its_memory() {
         Arc::new(Memory::default().table(BROKEN, "", ["{}"])),
     );
     let many = "select count(distinct value * 7 % 99999989) from generate_series(1, 100000000)";
-    assert_eq!(ask(&engine, &source, many).await.unwrap_err().fault, Fault::Memory);
+    assert_eq!(run(&engine, &source, many).await.unwrap_err().fault, Fault::Memory);
     assert_eq!(
-        ask(&engine, &source, "table broken").await.unwrap_err().fault,
+        run(&engine, &source, "table broken").await.unwrap_err().fault,
         Fault::Internal
     );
-    let left = tokio::time::timeout(Duration::from_millis(200), ask(&engine, &source, ENDLESS));
+    let left = tokio::time::timeout(Duration::from_millis(200), run(&engine, &source, ENDLESS_QUERY));
     assert!(left.await.is_err());
     assert_eq!(rows(&engine, &source, "select 1").await, json!([[1]]));
     let time = Duration::from_millis(100);
-    let late = ask(&Engine::new(Limits { time, ..LIMITS }), &source, ENDLESS).await;
+    let late = run(&Engine::new(Limits { time, ..LIMITS }), &source, ENDLESS_QUERY).await;
     assert_eq!(late.unwrap_err().fault, Fault::Late);
 }
 
 #[tokio::test]
-async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
+async fn function_results_and_window_rows_count_against_the_memory_limit() {
     let memory_bytes = 4 << 20;
     let engine = Engine::new(Limits { memory_bytes, ..LIMITS });
     let source = Arc::new(Memory::default().table("t", "", [r#"{"s":"aaaaaaaa"}"#]));
@@ -117,7 +117,7 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
         format!("select length(s) from ({steps}) q")
     };
     for step in ["s || s", "concat(s, s)", "concat_ws(s, s, '')", "replace(s, 'a', 'aa')"] {
-        let refused = ask(&engine, &source, &doubled(step, "select s from t")).await;
+        let refused = run(&engine, &source, &doubled(step, "select s from t")).await;
         assert_eq!(refused.unwrap_err().fault, Fault::Memory, "{step}");
     }
     for (query, fault) in [
@@ -167,16 +167,16 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
             Fault::Memory,
         ),
     ] {
-        assert_eq!(ask(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
+        assert_eq!(run(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
     }
-    // These were once rejected for their possible size.
+    // These could be large in theory, but their actual size fits.
     let padded = "select max(length(lpad(value::text, 10000))) from generate_series(1, 9000)";
     assert_eq!(rows(&engine, &source, padded).await, json!([[10_000]]));
     assert_eq!(
         rows(&engine, &source, "select string_agg(s, '') over () from t").await,
         json!([["aaaaaaaa"]])
     );
-    // What is no longer kept no longer counts.
+    // Dropped values no longer count against the limit.
     let many = "select max(length(value::text || 'aaaaaaaaaaaaaaaa')) from generate_series(1, 400000)";
     assert_eq!(rows(&engine, &source, many).await, json!([[22]]));
     let usual = "select s || 1, s || null, concat(s, null, true), concat_ws('-', 1, null, 2), concat_ws(null, s), \
@@ -202,7 +202,7 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
 }
 
 #[tokio::test]
-async fn what_would_be_answered_wrongly_is_refused() {
+async fn rejects_unsupported_features_instead_of_returning_wrong_results() {
     let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default().table("t", "", ["{}"])));
     for query in [
         "select array[[1]]",
@@ -210,7 +210,7 @@ async fn what_would_be_answered_wrongly_is_refused() {
         "select * from t tablesample bernoulli(0)",
     ] {
         assert_eq!(
-            ask(&engine, &source, query).await.unwrap_err().fault,
+            run(&engine, &source, query).await.unwrap_err().fault,
             Fault::Unsupported,
             "{query}"
         );
@@ -218,7 +218,7 @@ async fn what_would_be_answered_wrongly_is_refused() {
 }
 
 #[tokio::test]
-async fn a_long_join_gives_back_its_place_when_its_client_goes() {
+async fn long_join_releases_its_permit_on_disconnect() {
     let (engine, source) = (
         Engine::new(Limits { queries: 1, ..LIMITS }),
         Arc::new(Memory::default()),
@@ -230,7 +230,7 @@ async fn a_long_join_gives_back_its_place_when_its_client_goes() {
     };
     for rest in ["", "where a.value + b.value < 0"] {
         let long = join(900_000, rest);
-        let left = tokio::time::timeout(Duration::from_secs(1), ask(&engine, &source, &long));
+        let left = tokio::time::timeout(Duration::from_secs(1), run(&engine, &source, &long));
         assert!(left.await.is_err());
         assert_eq!(
             rows(&engine, &source, &join(5, "where a.value + b.value < 8")).await,
@@ -240,24 +240,24 @@ async fn a_long_join_gives_back_its_place_when_its_client_goes() {
 }
 
 #[tokio::test]
-async fn an_endless_subquery_ends_when_its_client_goes() {
+async fn endless_subquery_stops_on_disconnect() {
     let (engine, source) = (
         Engine::new(Limits { queries: 1, ..LIMITS }),
         Arc::new(Memory::default()),
     );
     for query in [
-        format!("select ({ENDLESS})"),
-        format!("select (select ({ENDLESS} where value > g) + g) from generate_series(1, 2) g"),
+        format!("select ({ENDLESS_QUERY})"),
+        format!("select (select ({ENDLESS_QUERY} where value > g) + g) from generate_series(1, 2) g"),
         "with recursive t (n) as (select 1 union all select n from t) select max(n) from t".to_owned(),
     ] {
-        let left = tokio::time::timeout(Duration::from_millis(300), ask(&engine, &source, &query));
+        let left = tokio::time::timeout(Duration::from_millis(300), run(&engine, &source, &query));
         assert!(left.await.is_err(), "{query}");
         assert_eq!(rows(&engine, &source, "select 1").await, json!([[1]]));
     }
 }
 
 #[tokio::test]
-async fn long_computations_end_when_their_client_goes() {
+async fn long_computations_stop_on_disconnect() {
     let (engine, source) = (
         Engine::new(Limits { queries: 1, ..LIMITS }),
         Arc::new(Memory::default()),
@@ -275,13 +275,13 @@ async fn long_computations_end_when_their_client_goes() {
          where a / 1000000 in (select b / 1000000 from generate_series(1, 200000) b)"
             .to_owned(),
     ] {
-        _ = tokio::time::timeout(Duration::from_millis(700), ask(&engine, &source, &query)).await;
+        _ = tokio::time::timeout(Duration::from_millis(700), run(&engine, &source, &query)).await;
         assert_eq!(rows(&engine, &source, "select 1").await, json!([[1]]), "{query:.40}");
     }
 }
 
 #[tokio::test]
-async fn copies_of_a_long_value_count_as_memory() {
+async fn copies_of_a_long_value_count_against_the_memory_limit() {
     let engine = Engine::new(Limits {
         memory_bytes: 4 << 20,
         ..LIMITS
@@ -305,7 +305,7 @@ async fn copies_of_a_long_value_count_as_memory() {
         ),
         "select max(repeat('x', 4000)) from generate_series(1, 9000) g group by g % 2".to_owned(),
     ] {
-        let fault = ask(&engine, &source, &query).await.err().map(|error| error.fault);
+        let fault = run(&engine, &source, &query).await.err().map(|error| error.fault);
         assert_eq!(fault, Some(Fault::Memory), "{query}");
     }
     // Joins restart with smaller batches.

@@ -22,14 +22,14 @@ const LIMITS: Limits = Limits {
     time: Duration::from_secs(600),
 };
 
-/// The whole answer.
-async fn ask(engine: &Engine, source: &Arc<Memory>, query: &str) -> Result<Value> {
+/// Runs a query and returns the whole JSON response.
+async fn run(engine: &Engine, source: &Arc<Memory>, query: &str) -> Result<Value> {
     let text = engine.json(source.clone(), query).await?;
     Ok(serde_json::from_slice(&text).unwrap())
 }
 
-/// The rows of a query that is answered.
+/// Runs a query that must succeed, and returns its rows.
 async fn rows(engine: &Engine, source: &Arc<Memory>, query: &str) -> Value {
-    let answer = ask(engine, source, query).await;
+    let answer = run(engine, source, query).await;
     answer.unwrap_or_else(|error| panic!("{query}: {error}"))["rows"].take()
 }

@@ -1,4 +1,4 @@
-//! Topics in memory. Their tables are searched by the model's own conditions and orders.
+//! An in-memory `Source`. Table lookups use the filtering and sorting of the `model` crate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -9,19 +9,19 @@ use model::{Filter, Find, Index, KeyFormat, Ranking};
 
 use sql::{At, Chunks, Fault, Record, Result, Source, Topic, Wanted};
 
-/// A topic of this name may be described and not read, and reading one of that name panics.
+/// The user may describe `SECRET` but not read it. Reading `BROKEN` panics.
 pub(super) const SECRET: &str = "secret";
 pub(super) const BROKEN: &str = "broken";
 
 #[derive(Default)]
 pub(super) struct Memory {
     topics: Vec<(Topic, Vec<Record>)>,
-    /// Records that were given out, samples aside.
-    pub(super) read: Arc<AtomicUsize>,
+    /// The number of table rows returned to scans, excluding schema samples.
+    pub(super) rows_read: Arc<AtomicUsize>,
 }
 
 impl Memory {
-    /// With a table whose keys are `k0`, `k1` and so on.
+    /// Adds a table whose keys are `k0`, `k1` and so on.
     pub(super) fn table<T: ToString>(self, name: &str, indexes: &str, values: impl IntoIterator<Item = T>) -> Self {
         let row = |(at, value): (usize, T)| Record::row(format!("k{at}").into(), value.to_string().into());
         self.with(name, Some(indexes), values.into_iter().enumerate().map(row).collect())
@@ -48,7 +48,7 @@ impl Memory {
     }
 }
 
-fn found(rows: &[Record], find: &Find) -> Vec<Record> {
+fn find_rows(rows: &[Record], find: &Find) -> Vec<Record> {
     let (filter, ranking) = (
         Filter::new(&find.condition),
         Ranking::new(find.order.clone(), KeyFormat::default()),
@@ -59,7 +59,7 @@ fn found(rows: &[Record], find: &Find) -> Vec<Record> {
             .unwrap()
     };
     let after = find.after.as_ref().map(|after| ranking.rank_of(after).unwrap());
-    let is_meant = |row: &&Record| {
+    let matches = |row: &&Record| {
         find.key
             .as_ref()
             .is_none_or(|key| row.key.as_deref() == Some(key.as_slice()))
@@ -68,7 +68,7 @@ fn found(rows: &[Record], find: &Find) -> Vec<Record> {
                 .as_ref()
                 .is_none_or(|after| ranking.compare(&rank(row), after).is_gt())
     };
-    let mut rows: Vec<_> = rows.iter().filter(is_meant).cloned().collect();
+    let mut rows: Vec<_> = rows.iter().filter(matches).cloned().collect();
     if !find.order.is_empty() {
         rows.sort_by(|one, other| ranking.compare(&rank(one), &rank(other)));
     }
@@ -118,18 +118,18 @@ impl Source for Memory {
         assert!(topic.name != BROKEN && topic.name != SECRET, "{} is read", topic.name);
         let all = self.records(topic);
         let records = match &wanted {
-            Wanted::Rows(find) => found(all, find),
+            Wanted::Rows(find) => find_rows(all, find),
             Wanted::Records(ranges) => {
-                let is_meant = |it: &&Record| {
+                let matches = |it: &&Record| {
                     ranges
                         .iter()
                         .any(|(of, range)| *of == it.partition && range.contains(&it.offset))
                 };
-                all.iter().filter(is_meant).cloned().collect()
+                all.iter().filter(matches).cloned().collect()
             }
         };
         if matches!(wanted, Wanted::Rows(find) if find.scan) {
-            self.read.fetch_add(records.len(), Relaxed);
+            self.rows_read.fetch_add(records.len(), Relaxed);
         }
         let chunks: Vec<_> = records
             .chunks(300)

@@ -10,8 +10,8 @@ fn message(letter: u8, body: &[u8]) -> Vec<u8> {
     [&[letter], &(body.len() as u32 + 4).to_be_bytes()[..], body].concat()
 }
 
-/// The letters of the responses after the startup, with the SQLSTATE in place of each error.
-async fn converse(engine: &Engine, input: &[u8]) -> String {
+/// Runs a session, and returns the type bytes of the responses after startup, with the SQLSTATE in place of each error.
+async fn run_session(engine: &Engine, input: &[u8]) -> String {
     let (mut output, source) = (Vec::new(), Arc::new(Memory::default()));
     let stream = tokio::io::join(input, &mut output);
     sql::postgres::serve(engine, stream, source, &[], None).await;
@@ -46,13 +46,13 @@ async fn malformed_messages_are_errors() {
         (message(b'F', b""), "(08P01)"),
         (b"Q\x7f\0\0\0".to_vec(), "(08P01)"),
     ] {
-        let found = converse(&engine, &[&input[..], &sync].concat()).await;
+        let found = run_session(&engine, &[&input[..], &sync].concat()).await;
         assert_eq!(found, expected, "{}", input.escape_ascii());
     }
 }
 
 #[tokio::test]
-async fn no_changed_byte_causes_a_panic() {
+async fn corrupted_messages_never_panic() {
     let engine = Engine::new(LIMITS);
     let valid = [
         message(b'P', b"s\0set time zone -7\0\0\x01\0\0\0\x17"),
@@ -63,12 +63,12 @@ async fn no_changed_byte_causes_a_panic() {
         message(b'S', b""),
     ]
     .concat();
-    assert_eq!(converse(&engine, &valid).await, "12tnC3SZ");
+    assert_eq!(run_session(&engine, &valid).await, "12tnC3SZ");
     for at in 0..valid.len() {
         for byte in [0, 1, 4, 5, b'Q', 0x7f, 0x80, 0xff] {
             let mut changed = valid.clone();
             changed[at] = byte;
-            converse(&engine, &changed).await;
+            run_session(&engine, &changed).await;
         }
     }
 }

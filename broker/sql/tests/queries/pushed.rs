@@ -1,4 +1,4 @@
-//! What is pushed down changes no answer. `WEIR_SQL_SEEDS` says how many seeds are tried, `WEIR_SQL_SEED` which one alone.
+//! Pushdown must not change results. `WEIR_SQL_SEEDS` sets the number of seeds; `WEIR_SQL_SEED` runs a single one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
-use super::{LIMITS, Memory, ask, rows};
+use super::{LIMITS, Memory, rows, run};
 use sql::{Engine, Record};
 
 const COMPARISONS: [&str; 6] = ["=", "<", "<=", ">", ">=", "<>"];
@@ -19,23 +19,23 @@ fn seeds() -> impl Iterator<Item = (u64, StdRng)> {
     seeds.map(|seed| (seed, StdRng::seed_from_u64(seed)))
 }
 
-fn any<T: Clone>(random: &mut StdRng, all: &[T]) -> T {
+fn pick<T: Clone>(random: &mut StdRng, all: &[T]) -> T {
     all.choose(random).unwrap().clone()
 }
 
-/// A value of a field, as JSON has it.
-fn value(random: &mut StdRng, field: &str) -> String {
+/// Returns a random JSON value for `field`.
+fn random_value(random: &mut StdRng, field: &str) -> String {
     let long = |end| format!("\"{}{end}\"", "z".repeat(300));
     match field {
         "n" => random.random_range(-3..8).to_string(),
-        "x" => any(
+        "x" => pick(
             random,
             &["-0.0", "0", "0.5", "2", "-7.25", "9007199254740993", "9007199254740992"],
         )
         .to_owned(),
         "b" => random.random::<bool>().to_string(),
         _ if random.random_bool(0.15) => long(random.random_range(0..9)),
-        _ => any(
+        _ => pick(
             random,
             &["\"\"", "\"a\"", "\"ab\"", "\"b\"", "\"5\"", "\"é\"", "\"a\\\\\""],
         )
@@ -43,21 +43,21 @@ fn value(random: &mut StdRng, field: &str) -> String {
     }
 }
 
-fn row(random: &mut StdRng) -> String {
+fn random_row(random: &mut StdRng) -> String {
     let mut fields = Vec::new();
     for field in ["n", "x", "b", "s"] {
         match random.random_range(0..10) {
             0 => {}
             1 => fields.push(format!("\"{field}\":null")),
-            _ => fields.push(format!("\"{field}\":{}", value(random, field))),
+            _ => fields.push(format!("\"{field}\":{}", random_value(random, field))),
         }
     }
     format!("{{{}}}", fields.join(","))
 }
 
-fn condition(random: &mut StdRng) -> String {
-    let field = any(random, &["n", "x", "b", "s"]);
-    let [one, other] = [(); 2].map(|()| value(random, field).replace('"', "'"));
+fn random_condition(random: &mut StdRng) -> String {
+    let field = pick(random, &["n", "x", "b", "s"]);
+    let [one, other] = [(); 2].map(|()| random_value(random, field).replace('"', "'"));
     match random.random_range(0..12) {
         0 => format!("{field} is null"),
         1 => format!("{field} in ({one}, {other})"),
@@ -65,20 +65,22 @@ fn condition(random: &mut StdRng) -> String {
         3 => "s like 'a%'".to_owned(),
         4 => format!("({field} = {one} or n = 2)"),
         5 => "key in ('k1', 'k1001', 'none')".to_owned(),
-        _ => format!("{field} {} {one}", any(random, &COMPARISONS)),
+        _ => format!("{field} {} {one}", pick(random, &COMPARISONS)),
     }
 }
 
-fn query(random: &mut StdRng) -> String {
-    let conditions: Vec<_> = (0..random.random_range(0..3)).map(|_| condition(random)).collect();
+fn random_query(random: &mut StdRng) -> String {
+    let conditions: Vec<_> = (0..random.random_range(0..3))
+        .map(|_| random_condition(random))
+        .collect();
     let conditions = [vec!["true".to_owned()], conditions].concat().join(" and ");
-    let field = any(random, &["n", "x", "b", "s"]);
+    let field = pick(random, &["n", "x", "b", "s"]);
     let order = format!(
         "{} {}",
-        any(random, &["asc", "desc"]),
-        any(random, &["", "nulls first", "nulls last"])
+        pick(random, &["asc", "desc"]),
+        pick(random, &["", "nulls first", "nulls last"])
     );
-    let limit = any(random, &[1, 3, 20, 2_000]);
+    let limit = pick(random, &[1, 3, 20, 2_000]);
     match random.random_range(0..3) {
         0 => format!("select key from t where {conditions} order by key"),
         1 => format!("select {field} from t where {conditions} order by {field} {order} limit {limit}"),
@@ -87,13 +89,13 @@ fn query(random: &mut StdRng) -> String {
 }
 
 #[tokio::test]
-async fn indexes_change_no_answer() {
+async fn index_scans_match_full_scans() {
     let (engine, mut saved) = (Engine::new(LIMITS), 0);
     for (seed, mut random) in seeds() {
-        // The sample ends with these, and shows the usual kinds.
+        // The first 1,000 rows fill the sample, so inference sees only the expected types.
         let mut values = vec![r#"{"n":1,"x":0.5,"b":true,"s":"m"}"#.to_owned()];
         values.resize(1_000, "{}".to_owned());
-        values.extend((0..60).map(|_| row(&mut random)));
+        values.extend((0..60).map(|_| random_row(&mut random)));
         let odd = [
             r#"{"n":"3"}"#,
             r#"{"n":2.5}"#,
@@ -106,8 +108,8 @@ async fn indexes_change_no_answer() {
         ];
         values.push(odd[seed as usize % odd.len()].to_owned());
         for _ in 0..12 {
-            let query = query(&mut random);
-            let indexes = any(&mut random, &["n x b s", "b+n s+x", "n+s x s"]);
+            let query = random_query(&mut random);
+            let indexes = pick(&mut random, &["n x b s", "b+n s+x", "n+s x s"]);
             let [plain, indexed] =
                 ["", indexes].map(|indexes| Arc::new(Memory::default().table("t", indexes, &values)));
             let (expected, found) = (
@@ -115,14 +117,14 @@ async fn indexes_change_no_answer() {
                 rows(&engine, &indexed, &query).await,
             );
             assert_eq!(found, expected, "WEIR_SQL_SEED={seed}, by {indexes}: {query}");
-            saved += usize::from(indexed.read.load(Relaxed) < plain.read.load(Relaxed));
+            saved += usize::from(indexed.rows_read.load(Relaxed) < plain.rows_read.load(Relaxed));
         }
     }
     assert!(saved > 0, "no index was of use");
 }
 
 #[tokio::test]
-async fn bounds_change_no_answer() {
+async fn bounded_log_scans_match_full_scans() {
     let engine = Engine::new(LIMITS);
     for (seed, mut random) in seeds() {
         let record = |at: i64| Record {
@@ -134,7 +136,7 @@ async fn bounds_change_no_answer() {
         let source = Arc::new(Memory::default().with("log", None, (0..45).map(record).collect()));
         for _ in 0..5 {
             let mut bound = || {
-                let (comparison, number) = (any(&mut random, &COMPARISONS), random.random_range(0..20));
+                let (comparison, number) = (pick(&mut random, &COMPARISONS), random.random_range(0..20));
                 match random.random_range(0..5) {
                     0 => format!("partition {comparison} {}", number % 4),
                     1 => format!("offset {comparison} {number}"),
@@ -160,7 +162,7 @@ async fn bounds_change_no_answer() {
 }
 
 #[tokio::test]
-async fn explain_says_what_is_pushed() {
+async fn explain_shows_pushed_down_predicates() {
     let users = [json!({"city": "Oslo", "age": 3, "address": {"zip": 1}})];
     let source = Memory::default().table("users", "city+age address.zip", users);
     let (engine, source) = (Engine::new(LIMITS), Arc::new(source.with("log", None, Vec::new())));
@@ -189,7 +191,7 @@ async fn explain_says_what_is_pushed() {
             "timestamp >= ",
         ),
     ] {
-        let plan = ask(&engine, &source, &format!("explain {query}"))
+        let plan = run(&engine, &source, &format!("explain {query}"))
             .await
             .unwrap()
             .to_string();
@@ -228,8 +230,8 @@ async fn a_subquery_reads_its_table_once() {
             25,
         ),
     ] {
-        source.read.store(0, Relaxed);
+        source.rows_read.store(0, Relaxed);
         assert_eq!(rows(&engine, &source, query).await, json!([[expected]]), "{query}");
-        assert_eq!(source.read.load(Relaxed), 100, "{query}");
+        assert_eq!(source.rows_read.load(Relaxed), 100, "{query}");
     }
 }

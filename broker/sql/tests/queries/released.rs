@@ -1,4 +1,4 @@
-//! Queries keep the answers that releases gave.
+//! Tests that queries return the same results as in earlier releases.
 //!
 //! A line of `released/COMMIT.txt` is a query, ` => `, and the columns and rows from that release's engine.
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::memory::SECRET;
-use super::{LIMITS, Memory, ask, rows};
+use super::{LIMITS, Memory, rows, run};
 use sql::{Engine, Fault, Record};
 
 fn source() -> Arc<Memory> {
@@ -31,7 +31,7 @@ async fn replay(corpus: &str) {
     for line in corpus.lines().filter(|line| !line.starts_with('#')) {
         let (query, expected) = line.rsplit_once(" => ").unwrap();
         let (columns, mut expected): (Vec<String>, Vec<Value>) = serde_json::from_str(expected).unwrap();
-        let answer = ask(&engine, &source, query).await;
+        let answer = run(&engine, &source, query).await;
         let is_same = answer.as_ref().is_ok_and(|answer| {
             let mut found = answer["rows"].as_array().unwrap().clone();
             if query.rsplit_once("order by").is_none_or(|(_, keys)| keys.contains(')')) {
@@ -58,17 +58,17 @@ async fn replay(corpus: &str) {
 }
 
 #[tokio::test]
-async fn release_7690576f() {
+async fn results_match_release_7690576f() {
     replay(include_str!("released/7690576f.txt")).await;
 }
 
 #[tokio::test]
-async fn release_4b8d80b7() {
+async fn results_match_release_4b8d80b7() {
     replay(include_str!("released/4b8d80b7.txt")).await;
 }
 
 #[tokio::test]
-async fn the_second_dialect_keeps_answers_access_control_and_limits() {
+async fn datafusion_dialect_preserves_semantics_acls_and_limits() {
     let (engine, source) = (Engine::new(LIMITS), source());
     let query = "select arrow_typeof(1), 1.7::int, 0.1 + 0.2, substring(n * 41 from 2), doc @> '{\"a\": [1]}' from t where id = 1";
     assert_eq!(
@@ -88,6 +88,6 @@ async fn the_second_dialect_keeps_answers_access_control_and_limits() {
         ("1 from t tablesample bernoulli (0)", Fault::Unsupported),
     ] {
         let query = format!("select arrow_typeof(1), {rest}");
-        assert_eq!(ask(&engine, &source, &query).await.unwrap_err().fault, fault, "{query}");
+        assert_eq!(run(&engine, &source, &query).await.unwrap_err().fault, fault, "{query}");
     }
 }

@@ -6,16 +6,16 @@ use crate::Type::{
 };
 use crate::{Error, Result, Session, Type, Value, array, from_text, json, number, text, time, to_text};
 
-/// Where a cast is applied.
+/// The contexts in which a cast is allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coercion {
-    /// Wherever it is needed.
+    /// Applied automatically where needed.
     Implicit,
-    /// Only on request.
+    /// Requires `CAST` or `::`.
     Explicit,
 }
 
-/// Each converts implicitly to those after it.
+/// The numeric types. Each converts implicitly to the later ones.
 const NUMBERS: [Type; 6] = [Int2, Int4, Int8, Numeric, Float4, Float8];
 
 /// The cast between two types, if there is one.

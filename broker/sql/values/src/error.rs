@@ -2,16 +2,14 @@
 
 use crate::Type;
 
-/// A result, or why there is none.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a value cannot be computed.
+/// An error from evaluating a function or cast.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     /// The SQLSTATE.
     pub code: &'static str,
-    /// For people.
     pub message: String,
 }
 
@@ -22,12 +20,12 @@ impl Error {
         Error { code, message }
     }
 
-    /// PostgreSQL may have an answer, but Weir does not compute it.
+    /// An error for something that PostgreSQL may support but Weir does not.
     pub fn unsupported(what: impl std::fmt::Display) -> Self {
         Error::new("0A000", format!("{what} is not supported"))
     }
 
-    /// The text is not a value of the type.
+    /// An error for text that is not valid input for the type.
     pub fn syntax(of: Type, text: &str) -> Self {
         Error::new("22P02", format!("invalid input syntax for type {of}: \"{text}\""))
     }

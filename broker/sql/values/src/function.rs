@@ -8,9 +8,8 @@ pub type Body = fn(&[Value], &Call<'_>) -> Result<Value>;
 /// One overload of a function. An operator is a function named by its symbol, with one or two arguments.
 #[derive(Debug, Clone, Copy)]
 pub struct Function {
-    /// Its name in `pg_proc` or `pg_operator`.
+    /// The name in `pg_proc` or `pg_operator`.
     pub name: &'static str,
-    /// Its argument and result types.
     pub signature: Signature,
     /// If an argument is NULL, the result is NULL (or no rows) without a call.
     pub is_strict: bool,
@@ -20,7 +19,6 @@ pub struct Function {
     pub returns_set: bool,
     /// The names and types of its OUT parameters. With several, each result is a [`Value::Array`] of their values.
     pub columns: &'static [(&'static str, Type)],
-    /// Its implementation.
     pub body: Body,
 }
 
@@ -31,20 +29,19 @@ pub struct Call<'a> {
     pub types: &'a [Type],
     /// The actual type of the result.
     pub returns: Type,
-    /// The session.
     pub session: &'a Session,
 }
 
 /// One overload of an aggregate.
 #[derive(Debug, Clone, Copy)]
 pub struct Aggregate {
-    /// Its name in `pg_proc`.
+    /// The name in `pg_proc`.
     pub name: &'static str,
     /// Its argument and result types. For an ordered-set aggregate, the last argument is the one in `WITHIN GROUP`.
     pub signature: Signature,
     /// Rows are skipped if one of this many leading arguments is NULL.
     pub strict_arguments: usize,
-    /// It needs `WITHIN GROUP`, and receives its rows in that order.
+    /// Whether the aggregate requires `WITHIN GROUP`, and receives its rows in that order.
     pub is_ordered_set: bool,
     /// Creates the state of one group.
     pub start: fn() -> Box<dyn Accumulator>,
@@ -63,7 +60,7 @@ pub trait Accumulator: Send + Sync {
     /// The result so far. More rows may follow.
     fn result(&self, call: &Call<'_>) -> Result<Value>;
 
-    /// The heap memory that it uses, in bytes. This must take constant time.
+    /// Heap memory usage in bytes. Must take constant time.
     fn size(&self) -> usize {
         0
     }
@@ -101,7 +98,7 @@ impl Function {
         self
     }
 
-    /// Returns rows. `columns` are its OUT parameters, if it has any.
+    /// Makes this a set-returning function. `columns` are its OUT parameters, if any.
     pub const fn set(mut self, columns: &'static [(&'static str, Type)]) -> Self {
         self.returns_set = true;
         self.columns = columns;

@@ -1,4 +1,4 @@
-//! Equality and order.
+//! Comparison of values, and order-preserving sort keys.
 
 use std::cmp::Ordering;
 
@@ -9,7 +9,7 @@ pub fn is_ordered(of: Type) -> bool {
     of.element().unwrap_or(of) != Type::Json
 }
 
-/// Whether values of the type order as their [`Value`]s' contents do, so that equal values are identical.
+/// Whether values of the type can be compared by their raw [`Value`] contents, so that equal values are identical.
 pub fn is_canonical(of: Type) -> bool {
     use Type::{Array, Bpchar, Float4, Float8, Interval, Jsonb, Numeric, Record};
     !matches!(
@@ -34,7 +34,7 @@ pub fn compare(of: Type, left: &Value, right: &Value) -> Ordering {
     }
 }
 
-/// Appends bytes that order as the values do, and are identical for equal values. No key is a prefix of another.
+/// Appends an order-preserving key, which is identical for equal values. No key is a prefix of another.
 pub fn sort_key(of: Type, value: &Value, out: &mut Vec<u8>) {
     out.push(if value.is_null() { 2 } else { 1 });
     match value {
@@ -60,7 +60,7 @@ pub fn sort_key(of: Type, value: &Value, out: &mut Vec<u8>) {
     }
 }
 
-/// Zero has no sign, and NaN is greater than all numbers.
+/// Maps a float to an order-preserving integer. -0 equals 0, and NaN is greater than all numbers.
 fn float_key(number: f64) -> u64 {
     let bits = (number + 0.0).to_bits();
     match number {

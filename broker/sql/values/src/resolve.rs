@@ -6,7 +6,7 @@ use crate::{Coercion, Type, coercion};
 /// The argument and result types of an overload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Signature {
-    /// The declared types.
+    /// The declared argument types.
     pub arguments: &'static [Type],
     /// The last argument occurs once or more.
     pub is_variadic: bool,
@@ -14,10 +14,10 @@ pub struct Signature {
     pub returns: Type,
 }
 
-/// The overload that a call means.
+/// The result of overload resolution.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
-    /// Its position among the candidates.
+    /// The index of the chosen overload among the candidates.
     pub index: usize,
     /// The types to convert the arguments to.
     pub arguments: Vec<Type>,
@@ -27,7 +27,7 @@ pub struct Resolved {
 }
 
 impl Signature {
-    /// One with a fixed number of arguments.
+    /// Creates a non-variadic signature.
     pub const fn new(arguments: &'static [Type], returns: Type) -> Self {
         Signature {
             arguments,
@@ -36,7 +36,7 @@ impl Signature {
         }
     }
 
-    /// The call with these arguments, if each converts implicitly.
+    /// Resolves a call to this overload, if each argument converts implicitly.
     fn accept(&self, index: usize, given: &[Type]) -> Option<Resolved> {
         let mut declared = self.arguments.to_vec();
         if self.is_variadic && given.len() > declared.len() {
@@ -76,45 +76,47 @@ impl Signature {
     }
 }
 
-/// The best overload for these arguments. The error is how many are left: none fits, or the call is ambiguous.
+/// Chooses the best overload. The error is the number of candidates left: 0 for no match, more if it is ambiguous.
 pub fn resolve(candidates: &[Signature], given: &[Type], is_operator: bool) -> Result<Resolved, usize> {
     let accepted = candidates
         .iter()
         .enumerate()
         .filter_map(|(index, it)| it.accept(index, given));
-    let mut left: Vec<_> = accepted.collect();
+    let mut remaining: Vec<_> = accepted.collect();
     let assumed = match *given {
         [Unknown, known] | [known, Unknown] if is_operator => vec![known, known],
         _ => given.to_vec(),
     };
-    if let Some(exact) = left.iter().find(|it| it.declared == assumed) {
+    if let Some(exact) = remaining.iter().find(|it| it.declared == assumed) {
         return Ok(exact.clone());
     }
     let count = |it: &Resolved, matches: fn(Type, Type) -> bool| {
         let pairs = given.iter().zip(&it.declared);
         pairs.filter(|(given, declared)| matches(**given, **declared)).count()
     };
-    keep_best(&mut left, |it| count(it, |given, declared| given == declared));
-    keep_best(&mut left, |it| {
+    keep_best(&mut remaining, |it| count(it, |given, declared| given == declared));
+    keep_best(&mut remaining, |it| {
         count(it, |given, declared| {
             given == declared || (declared.is_preferred() && declared.category() == given.category())
         })
     });
-    narrow_by_category(&mut left, given);
+    narrow_by_category(&mut remaining, given);
     let mut known = given.iter().filter(|it| **it != Unknown);
-    if left.len() > 1
+    if remaining.len() > 1
         && let Some(first) = known.next()
         && known.all(|it| it == first)
     {
         let assumed = vec![*first; given.len()];
-        let fitting = left
+        let fitting = remaining
             .iter()
             .filter(|it| candidates[it.index].accept(0, &assumed).is_some());
         if let [only] = fitting.collect::<Vec<_>>()[..] {
             return Ok(only.clone());
         }
     }
-    <[_; 1]>::try_from(left).map(|[only]| only).map_err(|left| left.len())
+    <[_; 1]>::try_from(remaining)
+        .map(|[only]| only)
+        .map_err(|remaining| remaining.len())
 }
 
 fn keep_best(candidates: &mut Vec<Resolved>, score: impl Fn(&Resolved) -> usize) {

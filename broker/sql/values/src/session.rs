@@ -1,4 +1,4 @@
-//! What a result can depend on besides its arguments.
+//! The session state that function results can depend on.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub trait Objects: Any + Send + Sync {
     }
 }
 
-/// Further settings. [`Session`] cannot gain fields, because callers construct it.
+/// Additional settings. Adding fields to [`Session`] would break callers that construct it.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
@@ -45,7 +45,7 @@ pub struct Options {
     pub extra_float_digits: Option<i32>,
     /// `DateStyle` has the order DMY or YMD. Dates that depend on the order are then rejected.
     pub has_other_date_order: bool,
-    /// A regular expression that PostgreSQL rejects is read in Rust's syntax, and base64 needs no padding.
+    /// Whether to accept unpadded base64, and Rust's syntax for regular expressions that PostgreSQL rejects.
     pub accepts_extensions: bool,
 }
 

@@ -34,7 +34,7 @@ pub enum Type {
     RegProc,
     RegNamespace,
     Record,
-    /// One dimension, with a lower bound of 1.
+    /// A one-dimensional array with a lower bound of 1.
     Array(&'static Type),
     /// A string literal, NULL or parameter whose context decides its type.
     Unknown,
@@ -121,7 +121,6 @@ impl Type {
         }
     }
 
-    /// Its OID.
     pub fn oid(self) -> u32 {
         self.element().map_or(self.entry().1, |element| element.entry().2)
     }

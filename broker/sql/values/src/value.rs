@@ -4,7 +4,7 @@ use crate::{Interval, Numeric, Type};
 
 /// A value of any [`Type`].
 ///
-/// The accessors panic on another variant: the binder has converted every argument to the type in the signature.
+/// The accessors panic on the wrong variant: the binder converts every argument to the type in the signature.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub enum Value {
     /// NULL of any type.
@@ -34,11 +34,9 @@ pub enum Value {
 /// A field of a record.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Field {
-    /// Its name.
     pub name: String,
-    /// Its type.
+    /// The field's type.
     pub of: Type,
-    /// Its value.
     pub value: Value,
 }
 
@@ -66,12 +64,11 @@ impl Value {
     accessor!(array, Array, &[Value], it => it);
     accessor!(record, Record, &[Field], it => it);
 
-    /// Whether it is NULL.
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
     }
 
-    /// The approximate memory that it uses, in bytes.
+    /// The approximate memory usage in bytes.
     pub fn size(&self) -> usize {
         size_of::<Value>()
             + match self {

@@ -14,7 +14,7 @@ pub(in crate::bind) const PERCENTILES: [&str; 3] = [
     "approx_percentile_cont",
     "approx_percentile_cont_with_weight",
 ];
-/// A digest allocates them before it is counted as memory.
+/// A t-digest allocates its centroids before they count against the memory limit.
 const MAX_CENTROIDS: i64 = 100_000;
 
 impl Binder<'_> {
@@ -36,7 +36,7 @@ impl Binder<'_> {
         let (numbers, centroids) = arguments.split_at_checked(fraction + 1).ok_or_else(invalid)?;
         let mut operands = numbers
             .iter()
-            .map(|it| self.number(name, it.clone()))
+            .map(|it| self.float_argument(name, it.clone()))
             .collect::<Result<Vec<_>>>()?;
         if order.iter().any(|it| it.is_descending) {
             operands[fraction] = self.call(
@@ -55,8 +55,8 @@ impl Binder<'_> {
         Ok((Type::Float8, Reducer::Native(function.ok_or_else(invalid)?), operands))
     }
 
-    /// An element of `array_agg`. A negative position counts from the end.
-    pub(in crate::bind) fn nth_of_group(&mut self, function: &ast::Function) -> Result<Scalar> {
+    /// Binds the aggregate `nth_value` as an element of `array_agg`. A negative position counts from the end.
+    pub(in crate::bind) fn nth_value_aggregate(&mut self, function: &ast::Function) -> Result<Scalar> {
         let mut all = function.clone();
         let position = match &mut all.args {
             FunctionArguments::List(list) if list.args.len() == 2 => list.args.remove(1),

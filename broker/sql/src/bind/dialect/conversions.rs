@@ -12,7 +12,7 @@ use crate::bind::{Binder, invalid};
 use crate::execute::LibraryCall;
 use crate::tree::Scalar;
 
-/// Whether it is a string for DataFusion.
+/// Whether DataFusion treats this type as a string.
 fn is_string(of: Type) -> bool {
     matches!(of.category(), 'S' | 'Z' | 'X') || matches!(of, Json | Jsonb | Uuid)
 }
@@ -76,10 +76,10 @@ impl Binder<'_> {
     pub(in crate::bind) fn nearest_argument(&mut self, operand: Scalar, to: Type) -> Result<Scalar> {
         match (operand.of, to) {
             (Text, Bytea) | (Bytea | Timestamp | TimestampTz, Text) => self.arrow_cast(operand, to, false),
-            (Unknown, Timestamp) | (_, Json) if operand.of != to => {
-                self.convert(operand, Text).and_then(|text| self.argument(text, to))
-            }
-            _ => self.argument(operand, to),
+            (Unknown, Timestamp) | (_, Json) if operand.of != to => self
+                .convert(operand, Text)
+                .and_then(|text| self.coerce_argument(text, to)),
+            _ => self.coerce_argument(operand, to),
         }
     }
 
@@ -95,7 +95,7 @@ impl Binder<'_> {
             (_, Json | Jsonb) if from.category() == 'N' => {
                 return self.convert(value, Text).and_then(|text| self.convert(text, to));
             }
-            // A difference of timestamps counts in their unit.
+            // A timestamp difference converts to a number in the timestamps' unit.
             (Type::Interval, _)
                 if to.category() == 'N'
                     && let DataType::Duration(unit) = self.arrow_type(&value) =>
@@ -118,7 +118,7 @@ impl Binder<'_> {
             _ => vec![self.arrow_type(&value), target],
         };
         let call = LibraryCall::cast(value, steps, to, is_try, &self.runtime.session).ok_or_else(missing)?;
-        Ok(self.library(call))
+        Ok(self.fold_library_call(call))
     }
 
     /// The type in which to compare a string with a value of another type.
@@ -133,15 +133,15 @@ impl Binder<'_> {
         .filter(|of| values::is_ordered(*of))
     }
 
-    /// The common type of strings and other values, unless PostgreSQL's is `usual` and fits all literals.
-    pub(in crate::bind) fn mixed_type(&self, scalars: &[Scalar], usual: Option<Type>, context: &str) -> Option<Type> {
+    /// The common type for a mix of strings and other values, or `None` if all literals are valid for `pg_type`.
+    pub(in crate::bind) fn mixed_type(&self, scalars: &[Scalar], pg_type: Option<Type>, context: &str) -> Option<Type> {
         let fits = |scalar: &Scalar, to| match scalar.value() {
             Some(Value::Text(text)) if scalar.of == Unknown => {
                 values::from_text(to, text, &self.runtime.session).is_ok()
             }
             _ => true,
         };
-        if !self.is_datafusion() || usual.is_some_and(|to| scalars.iter().all(|it| fits(it, to))) {
+        if !self.is_datafusion() || pg_type.is_some_and(|to| scalars.iter().all(|it| fits(it, to))) {
             return None;
         }
         let others: Vec<_> = scalars.iter().map(|it| it.of).filter(|of| !is_string(*of)).collect();

@@ -1,4 +1,4 @@
-//! The functions that are rewritten as PostgreSQL's, or as records.
+//! Rewrites DataFusion's functions as PostgreSQL functions or as records.
 
 use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArg, FunctionArguments};
 use values::{Type, Value};
@@ -9,7 +9,7 @@ use crate::bind::{Binder, invalid};
 use crate::execute::LibraryCall;
 use crate::tree::{Kind, Scalar};
 
-/// The same call without argument names, if it has any.
+/// Rewrites named arguments as positional ones. Returns `None` if the call has none.
 pub(in crate::bind) fn with_positional_arguments(name: &str, function: &ast::Function) -> Option<ast::Function> {
     let parameters: &[&str] = match name {
         "substr" | "substring" => &["str", "start_pos", "length"],
@@ -44,11 +44,11 @@ impl Binder<'_> {
         let integer = |number: i32| Scalar::constant(Type::Int4, number);
         match (name, &operands[..]) {
             ("struct", [_, ..]) => {
-                return self.structure((0..operands.len()).map(|at| format!("c{at}")).collect(), operands);
+                return self.make_struct((0..operands.len()).map(|at| format!("c{at}")).collect(), operands);
             }
             ("named_struct", [_, ..]) if operands.len().is_multiple_of(2) => {
                 let names = operands.iter().step_by(2).map(field_name).collect::<Result<_>>()?;
-                return self.structure(names, operands.into_iter().skip(1).step_by(2).collect());
+                return self.make_struct(names, operands.into_iter().skip(1).step_by(2).collect());
             }
             ("get_field", [record, names @ ..]) => {
                 return names
@@ -81,13 +81,13 @@ impl Binder<'_> {
             ("regexp_instr", [_, _, _, _, flags, ..]) if flags.of.category() != 'N' => operands.insert(4, integer(0)),
             ("array_length" | "array_upper", [_]) => operands.push(integer(1)),
             ("format_type", [_]) => operands.push(Scalar::null(Type::Int4)),
-            ("current_schemas", []) => operands.push(Scalar::truth(false)),
+            ("current_schemas", []) => operands.push(Scalar::boolean(false)),
             _ => {}
         }
         self.named_call(crate::bind::extensions::function_alias(name), operands)
     }
 
-    fn structure(&mut self, names: Vec<String>, fields: Vec<Scalar>) -> Result<Scalar> {
+    fn make_struct(&mut self, names: Vec<String>, fields: Vec<Scalar>) -> Result<Scalar> {
         self.has_structs = true;
         Ok(Scalar {
             kind: Kind::Record(names),
@@ -100,7 +100,7 @@ impl Binder<'_> {
         self.has_structs && of.element().unwrap_or(of) == Type::Record
     }
 
-    pub(in crate::bind) fn displayed(&self, value: Scalar) -> Scalar {
+    pub(in crate::bind) fn format_struct(&self, value: Scalar) -> Scalar {
         match self.is_struct(value.of) {
             true => LibraryCall::display(value, &self.runtime.session),
             false => value,

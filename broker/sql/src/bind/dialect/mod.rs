@@ -1,7 +1,8 @@
-//! DataFusion's dialect, which releases have accepted.
+//! DataFusion's SQL dialect, accepted for compatibility with earlier releases.
 //!
-//! Invariant: a query is bound in it only if PostgreSQL's rules reject the query, or its 32-bit arithmetic overflows. The result is
-//! the same kind of tree, so ACLs, limits and the meaning of PostgreSQL's functions and casts do not depend on the dialect.
+//! Invariant: a query falls back to this dialect only if PostgreSQL's rules reject it or its 32-bit arithmetic
+//! overflows. Both dialects build the same kind of tree, so ACLs, limits and the meaning of PostgreSQL's functions and
+//! casts are the same in both.
 
 mod aggregates;
 mod conversions;
@@ -21,7 +22,7 @@ pub(crate) enum Dialect {
     DataFusion,
 }
 
-/// Whether 64-bit literals may avoid this error.
+/// Whether this is a 32-bit overflow, which 64-bit literals may avoid.
 pub(crate) fn is_overflow(error: &Error) -> bool {
     error.code == "22003" && error.message.starts_with("integer out of range")
 }

@@ -9,7 +9,7 @@ use crate::bind::{Binder, names};
 use crate::execute::arrays::layout;
 use crate::tree::{Kind, Scalar};
 
-/// An unsigned type, and the signed type that holds its values.
+/// Maps an unsigned SQL type to its Arrow type and the signed type that stores its values.
 pub(in crate::bind) fn unsigned_type(written: &ast::DataType) -> Option<(DataType, Type)> {
     use ast::DataType as Sql;
     Some(match written {
@@ -32,9 +32,9 @@ impl Binder<'_> {
             Expr::Cast { data_type, .. } if value.of == Type::Numeric => decimal(&names::data_type(data_type)?.1),
             _ => self.arrow_type(&value),
         };
-        // The argument stays, because it can be an aggregate.
+        // Keep the argument in the tree, because it may be an aggregate.
         let operands = [self.typed(value)?, Scalar::constant(Type::Text, of.to_string())];
-        Ok(self.make(Type::Text, Kind::Let, operands))
+        Ok(self.fold(Type::Text, Kind::Let, operands))
     }
 
     pub(in crate::bind) fn arrow_type(&self, scalar: &Scalar) -> DataType {
@@ -49,7 +49,7 @@ impl Binder<'_> {
             (Kind::Constant(Value::Null), Type::Unknown) => DataType::Null,
             (Kind::Record(names), _) => {
                 let fields = names.iter().zip(&scalar.operands);
-                // Nested columns could double the type's size at each level.
+                // Omit the fields of nested records, which could double the type's size at each level.
                 let of = |it: &Scalar| {
                     self.arrow_type(&if it.of == Type::Record {
                         Scalar::null(it.of)

@@ -6,11 +6,11 @@
 //! item:   length or -1 for NULL, bytes
 //! ```
 
-use super::{collect, multidimensional, other_lower_bound, record_input};
+use super::{collect, lower_bound_error, multidimensional_error, record_input_error};
 use crate::{Error, Result, Session, Type, Value};
 
 pub(crate) fn from_binary(of: Type, mut input: &[u8], session: &Session) -> Result<Value> {
-    let (of, input) = (of.element().ok_or_else(record_input)?, &mut input);
+    let (of, input) = (of.element().ok_or_else(record_input_error)?, &mut input);
     let (dimensions, flags, oid) = (read_int(input)?, read_int(input)?, read_int(input)?.cast_unsigned());
     if dimensions < 0 || !matches!(flags, 0 | 1) {
         return Err(malformed());
@@ -27,9 +27,9 @@ pub(crate) fn from_binary(of: Type, mut input: &[u8], session: &Session) -> Resu
         1 => match (read_int(input)?, read_int(input)?) {
             (..0, _) => return Err(malformed()),
             (length @ 0, _) | (length, 1) => length,
-            _ => return Err(other_lower_bound()),
+            _ => return Err(lower_bound_error()),
         },
-        _ => return Err(multidimensional()),
+        _ => return Err(multidimensional_error()),
     };
     let array = collect((0..length).map(|_| read_item(of, input, session)), session)?;
     input.is_empty().then_some(array).ok_or_else(malformed)

@@ -1,6 +1,6 @@
-//! Builds arrays, measures them and takes them apart.
+//! Array construction, subscripts, dimensions and unnesting.
 
-use super::{collect, multidimensional, other_lower_bound};
+use super::{collect, lower_bound_error, multidimensional_error};
 use crate::Type::{AnyArray, AnyElement, AnyNonArray, Bool, Int4, Record, Text};
 use crate::{Accumulator, Aggregate, Call, Error, Function, Result, Type, Value, to_text};
 
@@ -34,8 +34,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
 ];
 
 pub(crate) static AGGREGATES: &[Aggregate] = &[
-    Aggregate::new("array_agg", &[AnyNonArray], AnyArray, start).strict_in(0),
-    Aggregate::new("array_agg", &[AnyArray], AnyArray, start).strict_in(0),
+    Aggregate::new("array_agg", &[AnyNonArray], AnyArray, new_accumulator).strict_in(0),
+    Aggregate::new("array_agg", &[AnyArray], AnyArray, new_accumulator).strict_in(0),
 ];
 
 fn subscript(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -87,10 +87,10 @@ fn fill(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let length = match lengths {
         [] => 0,
         [length] => usize::try_from(length.int()).map_err(|_| Error::new("54000", "array size is negative"))?,
-        _ => return Err(multidimensional()),
+        _ => return Err(multidimensional_error()),
     };
     if length > 0 && lower_bounds.is_some_and(|it| it[0].int() != 1) {
-        return Err(other_lower_bound());
+        return Err(lower_bound_error());
     }
     call.session.check_size(length.saturating_mul(arguments[0].size()))?;
     Ok(vec![arguments[0].clone(); length].into())
@@ -146,20 +146,20 @@ fn expand(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     )
 }
 
-fn start() -> Box<dyn Accumulator> {
-    Box::<Elements>::default()
+fn new_accumulator() -> Box<dyn Accumulator> {
+    Box::<ArrayAgg>::default()
 }
 
 #[derive(Default)]
-struct Elements {
+struct ArrayAgg {
     elements: Vec<Value>,
     size: usize,
 }
 
-impl Accumulator for Elements {
+impl Accumulator for ArrayAgg {
     fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> Result<()> {
         if call.types[0].element().is_some() {
-            return Err(multidimensional());
+            return Err(multidimensional_error());
         }
         self.size += arguments[0].size();
         self.elements.push(arguments[0].clone());

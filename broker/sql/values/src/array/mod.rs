@@ -25,14 +25,14 @@ pub(crate) fn collect(elements: impl Iterator<Item = Result<Value>>, session: &S
     checked.collect::<Result<_>>().map(Value::Array)
 }
 
-fn multidimensional() -> Error {
+fn multidimensional_error() -> Error {
     Error::unsupported("an array with more than one dimension")
 }
 
-fn other_lower_bound() -> Error {
+fn lower_bound_error() -> Error {
     Error::unsupported("an array with a lower bound other than 1")
 }
 
-fn record_input() -> Error {
+fn record_input_error() -> Error {
     Error::unsupported("input of anonymous composite types")
 }

@@ -8,9 +8,9 @@ use crate::{Call, Error, Function, Result, Type, Value, is_canonical, is_ordered
 
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    Function::new("@>", &[AnyArray, AnyArray], Bool, |it, call| Ok(each_is_in(&it[1], &it[0], call)?.all(|it| it).into())),
-    Function::new("<@", &[AnyArray, AnyArray], Bool, |it, call| Ok(each_is_in(&it[0], &it[1], call)?.all(|it| it).into())),
-    Function::new("&&", &[AnyArray, AnyArray], Bool, |it, call| Ok(each_is_in(&it[0], &it[1], call)?.any(|it| it).into())),
+    Function::new("@>", &[AnyArray, AnyArray], Bool, |it, call| Ok(contains_each(&it[1], &it[0], call)?.all(|it| it).into())),
+    Function::new("<@", &[AnyArray, AnyArray], Bool, |it, call| Ok(contains_each(&it[0], &it[1], call)?.all(|it| it).into())),
+    Function::new("&&", &[AnyArray, AnyArray], Bool, |it, call| Ok(contains_each(&it[0], &it[1], call)?.any(|it| it).into())),
     Function::new("array_position", &[AnyArray, AnyElement], Int4, position).accepts_null(),
     Function::new("array_position", &[AnyArray, AnyElement, Int4], Int4, position).accepts_null(),
     Function::new("array_positions", &[AnyArray, AnyElement], Array(&Int4), positions).accepts_null(),
@@ -21,8 +21,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
 /// Longer arrays are searched through a hash table.
 const MAX_LINEAR_SEARCH: usize = 16;
 
-/// For each element of `wanted`, whether it is in `array`. NULL is in no array.
-fn each_is_in<'a>(
+/// Returns, for each element of `wanted`, whether it is in `array`. NULL never matches.
+fn contains_each<'a>(
     wanted: &'a Value,
     array: &'a Value,
     call: &Call<'_>,
@@ -56,7 +56,7 @@ fn positions(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     })
 }
 
-/// PostgreSQL answers these cases before it checks the other arguments.
+/// In these cases PostgreSQL returns before it validates the other arguments.
 fn cannot_match(arguments: &[Value]) -> bool {
     let elements = arguments[0].array();
     elements.is_empty() || (arguments[1].is_null() && !elements.contains(&Value::Null))
@@ -80,7 +80,7 @@ fn replace(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     collect(replaced.cloned().map(Ok), call.session)
 }
 
-/// Tests for `wanted`. NULL equals NULL.
+/// Returns a predicate for equality with `wanted`, in which NULL equals NULL.
 fn equals(of: Type, wanted: &Value) -> impl Fn(&Value) -> bool {
     let wanted_key = (!is_canonical(of)).then(|| key(of, wanted));
     move |it| {

@@ -1,22 +1,22 @@
 //! The text formats of arrays and records.
 
-use super::{collect, multidimensional, other_lower_bound, record_input};
+use super::{collect, lower_bound_error, multidimensional_error, record_input_error};
 use crate::{Error, Result, Session, Type, Value};
 
 const SPACES: [char; 6] = [' ', '\t', '\n', '\x0b', '\x0c', '\r'];
 
 pub(crate) fn from_text(of: Type, input: &str, session: &Session) -> Result<Value> {
-    let of = of.element().ok_or_else(record_input)?;
+    let of = of.element().ok_or_else(record_input_error)?;
     let malformed = || Error::new("22P02", format!("malformed array literal: \"{input}\""));
-    let (length, braces) = dimension(input.trim_matches(SPACES)).ok_or_else(malformed)??;
+    let (length, braces) = parse_bounds(input.trim_matches(SPACES)).ok_or_else(malformed)??;
     let list = braces.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
     let list = list.ok_or_else(malformed)?.trim_start_matches(SPACES);
     if list.starts_with('{') {
-        return Err(multidimensional());
+        return Err(multidimensional_error());
     }
     let (mut rest, mut count) = (Some(list).filter(|it| !it.is_empty()), 0);
     let elements = std::iter::from_fn(|| {
-        let Some((text, after)) = element(rest?) else {
+        let Some((text, after)) = parse_element(rest?) else {
             return Some(Err(malformed()));
         };
         (rest, count) = (after.strip_prefix(','), count + 1);
@@ -30,7 +30,7 @@ pub(crate) fn from_text(of: Type, input: &str, session: &Session) -> Result<Valu
 }
 
 /// Splits off an optional `[1:length]=`. `None` means that it is malformed.
-fn dimension(input: &str) -> Option<Result<(Option<i32>, &str)>> {
+fn parse_bounds(input: &str) -> Option<Result<(Option<i32>, &str)>> {
     let Some(rest) = input.strip_prefix('[') else {
         return Some(Ok((None, input)));
     };
@@ -39,14 +39,14 @@ fn dimension(input: &str) -> Option<Result<(Option<i32>, &str)>> {
     let (lower, upper) = (lower.parse::<i32>().ok()?, upper.parse().ok()?);
     Some(match rest.trim_start_matches(SPACES) {
         _ if upper < lower => Err(Error::new("2202E", "upper bound cannot be less than lower bound")),
-        rest if rest.starts_with('[') => Err(multidimensional()),
-        _ if lower != 1 => Err(other_lower_bound()),
+        rest if rest.starts_with('[') => Err(multidimensional_error()),
+        _ if lower != 1 => Err(lower_bound_error()),
         rest => Ok((Some(upper), rest.strip_prefix('=')?.trim_start_matches(SPACES))),
     })
 }
 
-/// The first element of a list, unless it is NULL, and the rest from the next comma on. `None` means that it is malformed.
-fn element(list: &str) -> Option<(Option<String>, &str)> {
+/// Returns the first element (`None` for NULL) and the input from the next comma, or `None` if it is malformed.
+fn parse_element(list: &str) -> Option<(Option<String>, &str)> {
     let (list, mut text) = (list.trim_start_matches(SPACES), String::new());
     if let Some(quoted) = list.strip_prefix('"') {
         let mut letters = quoted.chars();
@@ -60,7 +60,7 @@ fn element(list: &str) -> Option<(Option<String>, &str)> {
         let rest = letters.as_str().trim_start_matches(SPACES);
         return (rest.is_empty() || rest.starts_with(',')).then_some((Some(text), rest));
     }
-    // Trailing white space is dropped, but not before `escaped_end`.
+    // Trailing whitespace is trimmed unless it is escaped.
     let (mut letters, mut escaped_end) = (list.chars(), 0);
     while !letters.as_str().starts_with(',') {
         match letters.next() {
@@ -111,7 +111,7 @@ fn needs_quotes(text: &str, brackets: [char; 2]) -> bool {
         || text.contains(|it| matches!(it, '"' | '\\' | ',') || brackets.contains(&it) || SPACES.contains(&it))
 }
 
-/// `escape` returns what precedes a quote or backslash.
+/// Writes an element, optionally quoted. `escape` returns the escape character for a quote or backslash.
 fn write(text: &str, is_quoted: bool, escape: fn(char) -> char, out: &mut String) {
     if !is_quoted {
         return out.push_str(text);

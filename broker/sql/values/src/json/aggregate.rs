@@ -6,20 +6,20 @@ use crate::Type::{Any, Array, Json, Jsonb, Record};
 use crate::{Accumulator, Aggregate, Call, Result, Value};
 
 pub(crate) static AGGREGATES: &[Aggregate] = &[
-    Aggregate::new("json_agg", &[Any], Json, start).strict_in(0),
-    Aggregate::new("jsonb_agg", &[Any], Jsonb, start).strict_in(0),
-    Aggregate::new("json_object_agg", &[Any, Any], Json, start).strict_in(0),
-    Aggregate::new("jsonb_object_agg", &[Any, Any], Jsonb, start).strict_in(0),
+    Aggregate::new("json_agg", &[Any], Json, new_accumulator).strict_in(0),
+    Aggregate::new("jsonb_agg", &[Any], Jsonb, new_accumulator).strict_in(0),
+    Aggregate::new("json_object_agg", &[Any, Any], Json, new_accumulator).strict_in(0),
+    Aggregate::new("jsonb_object_agg", &[Any, Any], Jsonb, new_accumulator).strict_in(0),
 ];
 
-fn start() -> Box<dyn Accumulator> {
-    Box::new(Contents(String::new()))
+fn new_accumulator() -> Box<dyn Accumulator> {
+    Box::new(JsonAgg(String::new()))
 }
 
 /// The elements or members so far, without the brackets.
-struct Contents(String);
+struct JsonAgg(String);
 
-impl Accumulator for Contents {
+impl Accumulator for JsonAgg {
     fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> Result<()> {
         let (first, out) = ((call.types[0], &arguments[0]), &mut self.0);
         if !out.is_empty() {

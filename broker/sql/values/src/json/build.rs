@@ -1,7 +1,7 @@
 //! Converts SQL values to JSON. Each function writes `json`'s format; the `jsonb` variant then makes it canonical.
 
 use super::scan::quote;
-use super::{TEXTS, finish};
+use super::{TEXT_ARRAY, finish};
 use crate::Type::{Any, AnyArray, Bool, Json, Jsonb, Record, Text};
 use crate::{Call, Error, Function, Result, Session, Type, Value, to_text};
 
@@ -21,10 +21,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("jsonb_build_object", &[], Jsonb, build_object),
     Function::new("json_build_object", &[Any], Json, build_object).variadic().accepts_null(),
     Function::new("jsonb_build_object", &[Any], Jsonb, build_object).variadic().accepts_null(),
-    Function::new("json_object", &[TEXTS], Json, object_of_pairs),
-    Function::new("jsonb_object", &[TEXTS], Jsonb, object_of_pairs),
-    Function::new("json_object", &[TEXTS, TEXTS], Json, object_of_arrays),
-    Function::new("jsonb_object", &[TEXTS, TEXTS], Jsonb, object_of_arrays),
+    Function::new("json_object", &[TEXT_ARRAY], Json, object_of_pairs),
+    Function::new("jsonb_object", &[TEXT_ARRAY], Jsonb, object_of_pairs),
+    Function::new("json_object", &[TEXT_ARRAY, TEXT_ARRAY], Json, object_of_arrays),
+    Function::new("jsonb_object", &[TEXT_ARRAY, TEXT_ARRAY], Jsonb, object_of_arrays),
 ];
 
 fn to_json(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -75,7 +75,7 @@ fn object_of_arrays(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 fn object<'a>(mut parts: impl Iterator<Item = Typed<'a>>, call: &Call<'_>) -> Result<Value> {
     let mut out = String::from('{');
     while let (Some(key), Some(value)) = (parts.next(), parts.next()) {
-        if key.1.is_null() && call.types[0] == TEXTS {
+        if key.1.is_null() && call.types[0] == TEXT_ARRAY {
             return Err(Error::new("22004", "null value not allowed for object key"));
         }
         out.extend((out.len() > 1).then_some(", "));

@@ -13,7 +13,7 @@ use crate::{Error, Numeric, Result, Session};
 
 /// A number without an exponent that is shorter than this is within the limits of `numeric`.
 const SHORT_NUMBER_BYTES: usize = 1000;
-/// The limit for all longer numbers of one document. Converting a number takes more than linear time.
+/// Limits the total size of the long numbers in one document, because converting a number takes superlinear time.
 const MAX_LONG_NUMBERS_BYTES: usize = 1 << 18;
 
 pub(super) fn canonical(json: &str, session: &Session) -> Result<String> {
@@ -82,7 +82,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Rewrites the members from `first` on, which begin at `start` in the output.
+    /// Sorts and deduplicates `members[first..]`, which begin at byte `start` of the output.
     fn reorder(&mut self, first: usize, start: usize) {
         let (members, written) = (&mut self.members[first..], self.out.split_off(start));
         members.sort_by(|one, other| key_order(&one.0).cmp(&key_order(&other.0)));
@@ -107,7 +107,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Copies a comma, or leaves the container.
+    /// Copies a comma and returns `true`, or consumes the closing bracket and returns `false`.
     fn comma(&mut self, close: u8) -> Result<bool> {
         let has_more = self.scanner.has_next(close).ok_or_else(syntax_error)?;
         if has_more {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use super::TEXTS;
+use super::TEXT_ARRAY;
 use super::canonical::key_order;
 use super::scan::{Kind, children, unquote, values};
 use crate::Type::{Bool, Jsonb, Text};
@@ -15,13 +15,13 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("@>", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[0], &it[1], call)),
     Function::new("<@", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[1], &it[0], call)),
     Function::new("?", &[Jsonb, Text], Bool, exists),
-    Function::new("?|", &[Jsonb, TEXTS], Bool, exists_any),
-    Function::new("?&", &[Jsonb, TEXTS], Bool, exists_all),
+    Function::new("?|", &[Jsonb, TEXT_ARRAY], Bool, exists_any),
+    Function::new("?&", &[Jsonb, TEXT_ARRAY], Bool, exists_all),
     Function::new("jsonb_contains", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[0], &it[1], call)),
     Function::new("jsonb_contained", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[1], &it[0], call)),
     Function::new("jsonb_exists", &[Jsonb, Text], Bool, exists),
-    Function::new("jsonb_exists_any", &[Jsonb, TEXTS], Bool, exists_any),
-    Function::new("jsonb_exists_all", &[Jsonb, TEXTS], Bool, exists_all),
+    Function::new("jsonb_exists_any", &[Jsonb, TEXT_ARRAY], Bool, exists_any),
+    Function::new("jsonb_exists_all", &[Jsonb, TEXT_ARRAY], Bool, exists_all),
 ];
 
 /// How many bytes one containment test may scan. Arrays of containers take quadratic time.

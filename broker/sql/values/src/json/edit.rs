@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::scan::{Kind, check_escapes, children, join, parse_index, position, quote, unquote};
-use super::{TEXTS, check_depth, finish};
+use super::{TEXT_ARRAY, check_depth, finish};
 use crate::Type::{Bool, Int4, Json, Jsonb, Text};
 use crate::{Call, Error, Function, Result, Value};
 
@@ -11,19 +11,19 @@ use crate::{Call, Error, Function, Result, Value};
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("||", &[Jsonb, Jsonb], Jsonb, concat),
     Function::new("-", &[Jsonb, Text], Jsonb, |it, _| delete_keys(it[0].text(), &it[1..])),
-    Function::new("-", &[Jsonb, TEXTS], Jsonb, |it, _| delete_keys(it[0].text(), it[1].array())),
+    Function::new("-", &[Jsonb, TEXT_ARRAY], Jsonb, |it, _| delete_keys(it[0].text(), it[1].array())),
     Function::new("-", &[Jsonb, Int4], Jsonb, delete_element),
-    Function::new("#-", &[Jsonb, TEXTS], Jsonb, |it, call| edit(it, Edit::Delete, call)),
-    Function::new("jsonb_set", &[Jsonb, TEXTS, Jsonb], Jsonb, set),
-    Function::new("jsonb_set", &[Jsonb, TEXTS, Jsonb, Bool], Jsonb, set),
-    Function::new("jsonb_insert", &[Jsonb, TEXTS, Jsonb], Jsonb, insert),
-    Function::new("jsonb_insert", &[Jsonb, TEXTS, Jsonb, Bool], Jsonb, insert),
+    Function::new("#-", &[Jsonb, TEXT_ARRAY], Jsonb, |it, call| edit(it, Edit::Delete, call)),
+    Function::new("jsonb_set", &[Jsonb, TEXT_ARRAY, Jsonb], Jsonb, set),
+    Function::new("jsonb_set", &[Jsonb, TEXT_ARRAY, Jsonb, Bool], Jsonb, set),
+    Function::new("jsonb_insert", &[Jsonb, TEXT_ARRAY, Jsonb], Jsonb, insert),
+    Function::new("jsonb_insert", &[Jsonb, TEXT_ARRAY, Jsonb, Bool], Jsonb, insert),
     Function::new("json_strip_nulls", &[Json], Json, strip_nulls),
     Function::new("jsonb_strip_nulls", &[Jsonb], Jsonb, strip_nulls),
     Function::new("jsonb_pretty", &[Jsonb], Text, pretty),
 ];
 
-/// What happens at the end of a path.
+/// The change to apply at the end of a path.
 #[derive(Clone, Copy)]
 enum Edit<'a> {
     Delete,
@@ -47,7 +47,7 @@ fn concat(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn delete_keys(jsonb: &str, keys: &[Value]) -> Result<Value> {
-    let kind = container(jsonb, "delete from")?;
+    let kind = require_container(jsonb, "delete from")?;
     let keys: HashSet<_> = keys.iter().filter(|it| !it.is_null()).map(Value::text).collect();
     let kept = children(jsonb).filter(|(key, value)| {
         let name = if kind == Kind::Object { key } else { value };
@@ -58,7 +58,7 @@ fn delete_keys(jsonb: &str, keys: &[Value]) -> Result<Value> {
 
 fn delete_element(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
     let jsonb = arguments[0].text();
-    if container(jsonb, "delete from")? == Kind::Object {
+    if require_container(jsonb, "delete from")? == Kind::Object {
         return Err(Error::invalid("cannot delete from object using integer index"));
     }
     let deleted = position(jsonb, arguments[1].int());
@@ -81,7 +81,7 @@ fn insert(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 fn edit(arguments: &[Value], edit: Edit<'_>, call: &Call<'_>) -> Result<Value> {
     let (jsonb, path) = (arguments[0].text(), arguments[1].array());
     let is_delete = matches!(edit, Edit::Delete);
-    container(jsonb, if is_delete { "delete path in" } else { "set path in" })?;
+    require_container(jsonb, if is_delete { "delete path in" } else { "set path in" })?;
     if path.is_empty() || (matches!(jsonb, "[]" | "{}") && matches!(edit, Edit::Delete | Edit::Replace(_))) {
         return Ok(jsonb.into());
     }
@@ -133,7 +133,7 @@ fn edit_at(jsonb: &str, path: &[Value], depth: usize, edit: Edit<'_>) -> Result<
     Ok(join(kind, children))
 }
 
-fn container(jsonb: &str, action: &str) -> Result<Kind> {
+fn require_container(jsonb: &str, action: &str) -> Result<Kind> {
     let kind = Some(Kind::of(jsonb)).filter(|it| !it.is_scalar());
     kind.ok_or_else(|| Error::invalid(format!("cannot {action} scalar")))
 }

@@ -1,7 +1,7 @@
 //! Reads parts of a document: fields, elements and paths, and its contents as rows.
 
 use super::scan::{Kind, check_escapes, children, parse_index, position, unquote, values};
-use super::{TEXTS, check_depth};
+use super::{TEXT_ARRAY, check_depth};
 use crate::Type::{Int4, Json, Jsonb, Record, Text};
 use crate::{Call, Error, Function, Result, Type, Value};
 
@@ -15,10 +15,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("->", &[Jsonb, Int4], Jsonb, element),
     Function::new("->>", &[Json, Int4], Text, element),
     Function::new("->>", &[Jsonb, Int4], Text, element),
-    Function::new("#>", &[Json, TEXTS], Json, path_array),
-    Function::new("#>", &[Jsonb, TEXTS], Jsonb, path_array),
-    Function::new("#>>", &[Json, TEXTS], Text, path_array),
-    Function::new("#>>", &[Jsonb, TEXTS], Text, path_array),
+    Function::new("#>", &[Json, TEXT_ARRAY], Json, path_array),
+    Function::new("#>", &[Jsonb, TEXT_ARRAY], Jsonb, path_array),
+    Function::new("#>>", &[Json, TEXT_ARRAY], Text, path_array),
+    Function::new("#>>", &[Jsonb, TEXT_ARRAY], Text, path_array),
     Function::new("[]", &[Jsonb, Text], Jsonb, path_arguments),
     Function::new("[]", &[Jsonb, Int4], Jsonb, |it, call| path(&it[0], &[it[1].int().to_string().into()], call)),
     Function::new("json_extract_path", &[Json, Text], Json, path_arguments).variadic(),
@@ -48,7 +48,7 @@ fn field(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     } else {
         matches.next()
     };
-    Ok(found.map(|it| part(it, call.returns)).into())
+    Ok(found.map(|it| to_value(it, call.returns)).into())
 }
 
 fn element(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -58,7 +58,7 @@ fn element(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         // For this operator alone, a `jsonb` scalar is an array of one element.
         kind => (kind.is_scalar() && call.types[0] == Jsonb && matches!(index, 0 | -1)).then_some(json),
     };
-    Ok(found.map(|it| part(it, call.returns)).into())
+    Ok(found.map(|it| to_value(it, call.returns)).into())
 }
 
 fn path_array(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -97,7 +97,7 @@ fn path(json: &Value, steps: &[Value], call: &Call<'_>) -> Result<Value> {
             break;
         }
     }
-    Ok(matches.last().map(|it| part(it, call.returns)).into())
+    Ok(matches.last().map(|it| to_value(it, call.returns)).into())
 }
 
 /// In a path into `json`, PostgreSQL counts a negative index from the end of the first array at that depth that is long enough,
@@ -119,33 +119,33 @@ fn type_of(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
 
 fn array_length(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
     let json = arguments[0].text();
-    require(Kind::Array, json, "get array length of")?;
+    require_kind(Kind::Array, json, "get array length of")?;
     Ok(Value::Int(values(json).count() as i64))
 }
 
 fn object_keys(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    require(Kind::Object, arguments[0].text(), "get the keys of")?;
+    require_kind(Kind::Object, arguments[0].text(), "get the keys of")?;
     let json = document(&arguments[0], call)?;
-    rows(children(json).map(|(key, _)| part(key, Text)), call)
+    rows(children(json).map(|(key, _)| to_value(key, Text)), call)
 }
 
 fn each(arguments: &[Value], of: Type, call: &Call<'_>) -> Result<Value> {
-    require(Kind::Object, arguments[0].text(), "deconstruct")?;
+    require_kind(Kind::Object, arguments[0].text(), "deconstruct")?;
     let json = document(&arguments[0], call)?;
-    let row = |(key, value)| Value::Array(vec![part(key, Text), part(value, of)]);
+    let row = |(key, value)| Value::Array(vec![to_value(key, Text), to_value(value, of)]);
     rows(children(json).map(row), call)
 }
 
 fn array_elements(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    require(Kind::Array, arguments[0].text(), "extract elements from")?;
+    require_kind(Kind::Array, arguments[0].text(), "extract elements from")?;
     let json = match call.returns {
         Text => document(&arguments[0], call)?,
         _ => arguments[0].text(),
     };
-    rows(values(json).map(|it| part(it, call.returns)), call)
+    rows(values(json).map(|it| to_value(it, call.returns)), call)
 }
 
-/// The first argument. PostgreSQL decodes all strings of a `json` value, so one that is not valid `text` is an error anywhere.
+/// Returns the JSON text. PostgreSQL decodes every string of a `json` value, so any invalid escape is an error.
 fn document<'a>(value: &'a Value, call: &Call<'_>) -> Result<&'a str> {
     if call.types[0] == Json {
         check_escapes(value.text())?;
@@ -153,15 +153,15 @@ fn document<'a>(value: &'a Value, call: &Call<'_>) -> Result<&'a str> {
     Ok(value.text())
 }
 
-/// The values with this key.
+/// Returns the values of all members named `key`.
 fn fields<'a>(json: &'a str, key: &str) -> impl Iterator<Item = &'a str> {
-    // Escapes only make a key longer.
+    // The length check is a safe shortcut, because escapes can only lengthen a key.
     let matches = children(json).filter(move |(it, _)| it.len() >= key.len() + 2 && unquote(it) == key);
     matches.map(|(_, value)| value)
 }
 
-/// A part of a document, as JSON or as `text`.
-fn part(json: &str, of: Type) -> Value {
+/// Converts a JSON fragment to a value of type `json`, `jsonb` or `text`.
+fn to_value(json: &str, of: Type) -> Value {
     match (of, json) {
         (Text, "null") => Value::Null,
         (Text, _) => unquote(json).into_owned().into(),
@@ -169,7 +169,7 @@ fn part(json: &str, of: Type) -> Value {
     }
 }
 
-fn require(kind: Kind, json: &str, action: &str) -> Result<()> {
+fn require_kind(kind: Kind, json: &str, action: &str) -> Result<()> {
     match Kind::of(json) {
         found if found == kind => Ok(()),
         found if found.is_scalar() => Err(Error::invalid(format!("cannot {action} a scalar"))),

@@ -29,7 +29,7 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
 const MAX_DEPTH: usize = 256;
 /// The first byte of `jsonb`'s binary format.
 const JSONB_VERSION: u8 = 1;
-const TEXTS: Type = Type::Array(&Type::Text);
+const TEXT_ARRAY: Type = Type::Array(&Type::Text);
 
 pub(crate) fn from_text(of: Type, input: &str, session: &Session) -> Result<Value> {
     match of {
@@ -70,7 +70,7 @@ pub(crate) fn cast(value: &Value, _: Type, to: Type, session: &Session) -> Resul
     Err(Error::invalid(format!("cannot cast jsonb {kind} to type {to}")))
 }
 
-/// A `json` or `jsonb` value from valid JSON that a function has put together.
+/// Converts the valid JSON that a function has built to a `json` or `jsonb` value.
 fn finish(of: Type, json: String, session: &Session) -> Result<Value> {
     session.check_size(json.len())?;
     match of {
@@ -87,7 +87,7 @@ fn check_depth(depth: usize) -> Result<()> {
     }
 }
 
-/// PostgreSQL names `json` here for both types.
+/// PostgreSQL's message says `json` for `jsonb` too.
 fn syntax_error() -> Error {
     Error::new("22P02", "invalid input syntax for type json")
 }

@@ -1,4 +1,4 @@
-//! Takes valid JSON apart without copying it, and converts strings to and from JSON.
+//! Zero-copy traversal of valid JSON, and quoting and unquoting of JSON strings.
 
 use std::borrow::Cow;
 
@@ -39,7 +39,7 @@ impl Kind {
     }
 }
 
-/// The keys, in their quotes, and the values of an object. The keys of an array's elements are empty, and a scalar has no children.
+/// Iterates over an object's quoted keys and values. Array elements have empty keys; a scalar has no children.
 pub(super) fn children(json: &str) -> impl Iterator<Item = (&str, &str)> {
     let mut scanner = Scanner::new(json.as_bytes());
     let is_object = scanner.peek() == Some(b'{');
@@ -128,7 +128,7 @@ pub(super) fn parse_index(step: &str) -> Option<i64> {
     digits.parse::<i32>().ok().map(i64::from)
 }
 
-/// The position that an index means in an array. A negative index counts from the end; `None` is before the start.
+/// Resolves an array index. A negative index counts from the end; returns `None` if it falls before the start.
 pub(super) fn position(array: &str, index: i64) -> Option<usize> {
     let from_start = usize::try_from(index).ok();
     from_start.or_else(|| values(array).count().checked_add_signed(index as isize))

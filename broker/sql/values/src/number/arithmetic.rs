@@ -5,17 +5,17 @@ use num_integer::Integer;
 use num_traits::Signed;
 
 use super::division_by_zero;
-use super::numeric::{MAX_SCALE, Numeric, Repr, ten_to};
+use super::numeric::{MAX_SCALE, Numeric, Repr, pow10};
 use crate::{Error, Result, Type};
 
-/// The most decimals of a result that is not exact.
+/// The maximum scale of an inexact result.
 pub(super) const MAX_RESULT_SCALE: i64 = 1000;
-/// The fewest significant digits of a result that is not exact.
+/// The minimum number of significant digits of an inexact result.
 pub(super) const MIN_DIGITS: i64 = 16;
 
 #[derive(Clone, Copy)]
 pub(super) enum Rounding {
-    /// Halves go away from zero.
+    /// Rounds half away from zero.
     Nearest,
     TowardZero,
     Floor,
@@ -74,10 +74,10 @@ impl Numeric {
         }
     }
 
-    /// The nearest value of an integer type.
+    /// Rounds to the nearest value of the integer type `of`.
     pub fn to_integer(&self, of: Type) -> Result<i64> {
         match self.round(0, Rounding::Nearest).0 {
-            Repr::Small(integer, _) => super::integer::fit(integer.try_into().ok(), of),
+            Repr::Small(integer, _) => super::integer::check_range(integer.try_into().ok(), of),
             Repr::Big(..) => Err(Error::out_of_range(of)),
             Repr::NaN => Err(Error::new("0A000", format!("cannot convert NaN to {of}"))),
             Repr::Infinity { .. } => Err(Error::new("0A000", format!("cannot convert infinity to {of}"))),
@@ -88,16 +88,16 @@ impl Numeric {
         if self.sign() < 0 { self.negate() } else { self.clone() }
     }
 
-    /// The sum, without limits.
+    /// Adds without checking `numeric`'s size limits.
     pub(super) fn sum(&self, other: &Self) -> Self {
-        if let Some((left, right, scale)) = self.small_pair(other)
+        if let Some((left, right, scale)) = self.align_small(other)
             && let Some(sum) = left.checked_add(right)
         {
             return Numeric::new(sum, scale);
         }
         match (self.is_finite(), other.is_finite()) {
             (true, true) => {
-                let (left, right, scale) = self.big_pair(other);
+                let (left, right, scale) = self.align_big(other);
                 Numeric::from_big(left + right, scale)
             }
             (true, false) => other.clone(),
@@ -106,7 +106,7 @@ impl Numeric {
         }
     }
 
-    /// The product, without limits.
+    /// Multiplies without checking `numeric`'s size limits.
     pub(super) fn product(&self, other: &Self) -> Self {
         let (scale, sign) = (self.scale() + other.scale(), self.sign() * other.sign());
         if let (Repr::Small(left, _), Repr::Small(right, _)) = (&self.0, &other.0)
@@ -140,8 +140,8 @@ impl Numeric {
         {
             return Ok(Numeric::new(rounding.divide(&left, &right), scale as u32));
         }
-        let dividend = self.unscaled() * ten_to(shift.max(0));
-        let divisor = other.unscaled() * ten_to((-shift).max(0));
+        let dividend = self.unscaled() * pow10(shift.max(0));
+        let divisor = other.unscaled() * pow10((-shift).max(0));
         Numeric::from_big(rounding.divide(&dividend, &divisor), scale).checked()
     }
 
@@ -152,10 +152,10 @@ impl Numeric {
             Ok(Numeric::NAN)
         } else if !other.is_finite() {
             Ok(self.clone())
-        } else if let Some((left, right, scale)) = self.small_pair(other) {
+        } else if let Some((left, right, scale)) = self.align_small(other) {
             Ok(Numeric::new(left.wrapping_rem(right), scale))
         } else {
-            let (left, right, scale) = self.big_pair(other);
+            let (left, right, scale) = self.align_big(other);
             Ok(Numeric::from_big(left % right, scale))
         }
     }
@@ -169,11 +169,11 @@ impl Numeric {
             Repr::Small(unscaled, _) if scale >= 0 && dropped <= 38 => {
                 Numeric::new(rounding.divide(&unscaled, &10i128.pow(dropped as u32)), scale as u32)
             }
-            _ => Numeric::from_big(rounding.divide::<BigInt>(&self.unscaled(), &ten_to(dropped)), scale),
+            _ => Numeric::from_big(rounding.divide::<BigInt>(&self.unscaled(), &pow10(dropped)), scale),
         }
     }
 
-    /// Without trailing zeros after the decimal point.
+    /// Removes trailing zeros after the decimal point.
     pub(super) fn trim_scale(&self) -> Self {
         let zeros = self.digits().bytes().rev().take_while(|it| *it == b'0').count();
         let scale = i64::from(self.scale()) - zeros as i64;

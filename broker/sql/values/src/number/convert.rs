@@ -1,9 +1,9 @@
-//! Input, output and casts.
+//! Text and binary formats and casts of numbers, booleans and OIDs.
 
 use num_bigint::{BigInt, Sign};
 
 use super::arithmetic::Rounding;
-use super::numeric::{MAX_SCALE, Numeric, ten_to};
+use super::numeric::{MAX_SCALE, Numeric, pow10};
 use super::{float, float_format, integer, trim};
 use crate::Type::{Bool, Float4, Float8, Int4, Int8, Oid};
 use crate::{Error, Result, Session, Type, Value};
@@ -76,22 +76,22 @@ pub(crate) fn cast(value: &Value, from: Type, to: Type) -> Result<Value> {
         (Value::Int(number), _) if (to.is_oid() && from != Int8) || (from.is_oid() && to == Int4) => {
             integer::wrap(*number, to).into()
         }
-        (Value::Int(number), _) => integer::fit(Some(*number), to)?.into(),
-        (Value::Float(number), Float4) => float::result(*number, to, number.is_infinite(), *number == 0.0)?,
+        (Value::Int(number), _) => integer::check_range(Some(*number), to)?.into(),
+        (Value::Float(number), Float4) => float::checked_value(*number, to, number.is_infinite(), *number == 0.0)?,
         (Value::Float(number), Float8) => (*number).into(),
         (Value::Float(number), Type::Numeric) => {
             let decimals = if from == Float4 { 5 } else { 14 };
             Numeric::parse(&format!("{number:.decimals$e}"))?.trim_scale().into()
         }
         (Value::Float(number), _) => {
-            integer::fit(num_traits::ToPrimitive::to_i64(&number.round_ties_even()), to)?.into()
+            integer::check_range(num_traits::ToPrimitive::to_i64(&number.round_ties_even()), to)?.into()
         }
         (_, Float4 | Float8) => value.numeric().to_float(to)?.into(),
         _ => value.numeric().to_integer(to)?.into(),
     })
 }
 
-/// `numeric(precision, scale)`.
+/// Rounds a value to fit `numeric(precision, scale)`.
 pub(crate) fn apply_modifiers(value: &Value, modifiers: &[i64]) -> Result<Value> {
     let (precision, scale) = match *modifiers {
         [precision @ 1..=1000] => (precision, 0),
@@ -171,6 +171,6 @@ fn read_numeric(bytes: &[u8]) -> Option<Numeric> {
         .collect();
     let unscaled = BigInt::from_radix_be(sign, &digits, 100)?;
     let shift = i64::from(scale) + 4 * (i64::from(weight.cast_signed()) + 1 - i64::from(count));
-    let unscaled = unscaled * ten_to(shift.max(0)) / ten_to((-shift).max(0));
+    let unscaled = unscaled * pow10(shift.max(0)) / pow10((-shift).max(0));
     Some(Numeric::from_big(unscaled, scale.into()))
 }

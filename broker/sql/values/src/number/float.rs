@@ -1,4 +1,4 @@
-//! Operators and functions on floats. `real` is computed in `f64`, which has enough digits to round once more without error.
+//! Operators and functions on floats. `real` is computed in `f64`, where double rounding adds no error.
 
 use std::f64::consts::PI;
 
@@ -70,8 +70,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("random", &[], Float8, |_, _| Ok(rand::random::<f64>().into())).volatile(),
 ];
 
-/// Rounds to the type. An infinite or zero result is an error, unless the operands explain it.
-pub(super) fn result(number: f64, of: Type, may_be_infinite: bool, may_be_zero: bool) -> Result<Value> {
+/// Rounds to the type `of`. An infinite or zero result is an error, unless the matching flag allows it.
+pub(super) fn checked_value(number: f64, of: Type, may_be_infinite: bool, may_be_zero: bool) -> Result<Value> {
     let number = if of == Float4 { (number as f32).into() } else { number };
     checked(number, may_be_infinite, may_be_zero).map(Value::Float)
 }
@@ -87,18 +87,18 @@ pub(super) fn checked(number: f64, may_be_infinite: bool, may_be_zero: bool) -> 
 }
 
 pub(super) fn add(x: f64, y: f64, of: Type) -> Result<Value> {
-    result(x + y, of, x.is_infinite() || y.is_infinite(), true)
+    checked_value(x + y, of, x.is_infinite() || y.is_infinite(), true)
 }
 
 fn multiply(x: f64, y: f64, of: Type) -> Result<Value> {
-    result(x * y, of, x.is_infinite() || y.is_infinite(), x == 0.0 || y == 0.0)
+    checked_value(x * y, of, x.is_infinite() || y.is_infinite(), x == 0.0 || y == 0.0)
 }
 
 fn divide(x: f64, y: f64, of: Type) -> Result<Value> {
     if y == 0.0 && !x.is_nan() {
         return Err(division_by_zero());
     }
-    result(x / y, of, x.is_infinite(), x == 0.0 || y.is_infinite())
+    checked_value(x / y, of, x.is_infinite(), x == 0.0 || y.is_infinite())
 }
 
 fn power(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -107,7 +107,7 @@ fn power(a: &[Value], _: &Call<'_>) -> Result<Value> {
         return Err(invalid_power(x == 0.0));
     }
     let is_infinite = x.is_infinite() || y.is_infinite();
-    result(x.powf(y), Float8, is_infinite, is_infinite || x == 0.0)
+    checked_value(x.powf(y), Float8, is_infinite, is_infinite || x == 0.0)
 }
 
 fn apply(x: f64, compute: impl Fn(f64) -> Result<f64>) -> Result<Value> {

@@ -21,8 +21,8 @@ pub(super) fn parse(text: &str, of: Type) -> Result<f64> {
     Ok(positive_nan(number))
 }
 
-/// The shortest digits that are nearer to this number than to any other of its type, or else the type's precise digits plus
-/// `extra_digits`.
+/// Formats a float with the shortest digits that round-trip or, if `extra_digits` is set, with the type's precision
+/// plus that many digits.
 pub(super) fn show(number: f64, of: Type, extra_digits: Option<i32>) -> String {
     let sign = if number.is_sign_negative() { "-" } else { "" };
     if number.is_nan() {
@@ -56,7 +56,7 @@ pub(super) fn split_exponent(scientific: &str) -> (&str, i32) {
     (mantissa, exponent.parse().expect("the exponent is an integer"))
 }
 
-/// The executor orders floats by their bits, so there must be only one NaN.
+/// Normalizes NaN to one bit pattern, because the executor orders floats by their bits.
 pub(super) fn positive_nan(number: f64) -> f64 {
     if number.is_nan() { f64::NAN.abs() } else { number }
 }
@@ -79,7 +79,8 @@ fn shortest(size: f64, of: Type) -> String {
         return text;
     }
     let is_inside = |candidate: &String| {
-        // From `sparse_from` on, midpoints are integers. A step of 0.1 from one leads to the other float.
+        // From `sparse_from` on, midpoints between floats are integers. A candidate is a midpoint if moving it by 0.1
+        // changes the parsed float.
         let is_stable = |step| {
             let moved = Numeric::parse(candidate).map(|it| it.sum(&Numeric::new(step, 1)));
             moved.is_ok_and(|it| read(&it.to_string(), of) == Some(size))

@@ -43,23 +43,23 @@ pub(super) const OPERATORS: &[Function] = each_width!(Int2, Int4, Int8);
 
 #[rustfmt::skip]
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("gcd", &[Int4, Int4], Int4, |a, call| divisors(a, call, i128::gcd)),
-    Function::new("gcd", &[Int8, Int8], Int8, |a, call| divisors(a, call, i128::gcd)),
-    Function::new("lcm", &[Int4, Int4], Int4, |a, call| divisors(a, call, i128::lcm)),
-    Function::new("lcm", &[Int8, Int8], Int8, |a, call| divisors(a, call, i128::lcm)),
+    Function::new("gcd", &[Int4, Int4], Int4, |a, call| gcd_or_lcm(a, call, i128::gcd)),
+    Function::new("gcd", &[Int8, Int8], Int8, |a, call| gcd_or_lcm(a, call, i128::gcd)),
+    Function::new("lcm", &[Int4, Int4], Int4, |a, call| gcd_or_lcm(a, call, i128::lcm)),
+    Function::new("lcm", &[Int8, Int8], Int8, |a, call| gcd_or_lcm(a, call, i128::lcm)),
     Function::new("to_hex", &[Int4], Text, |a, _| Ok(format!("{:x}", a[0].int() as i32).into())),
     Function::new("to_hex", &[Int8], Text, |a, _| Ok(format!("{:x}", a[0].int()).into())),
     Function::new("booleq", &[Bool, Bool], Bool, |a, _| Ok((a[0] == a[1]).into())),
     Function::new("boolne", &[Bool, Bool], Bool, |a, _| Ok((a[0] != a[1]).into())),
 ];
 
-/// The integer, if there is one and it fits the type.
-pub(super) fn fit(integer: Option<i64>, of: Type) -> Result<i64> {
+/// Fails with an out-of-range error if `integer` is `None` or does not fit the type.
+pub(super) fn check_range(integer: Option<i64>, of: Type) -> Result<i64> {
     let fitting = integer.filter(|it| wrap(*it, of) == *it);
     fitting.ok_or_else(|| Error::out_of_range(of))
 }
 
-/// The low bits that the type has.
+/// Truncates an integer to the width of the type.
 pub(super) fn wrap(integer: i64, of: Type) -> i64 {
     match of {
         Int2 => (integer as i16).into(),
@@ -84,7 +84,7 @@ pub(super) fn parse(text: &str, of: Type) -> Result<i64> {
 }
 
 fn result(integer: Option<i64>, call: &Call<'_>) -> Result<Value> {
-    fit(integer, call.returns).map(Value::Int)
+    check_range(integer, call.returns).map(Value::Int)
 }
 
 fn divisor(a: &[Value]) -> Result<i64> {
@@ -95,7 +95,7 @@ fn remainder(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(a[0].int().wrapping_rem(divisor(a)?).into())
 }
 
-fn divisors(a: &[Value], call: &Call<'_>, compute: fn(&i128, &i128) -> i128) -> Result<Value> {
+fn gcd_or_lcm(a: &[Value], call: &Call<'_>, compute: fn(&i128, &i128) -> i128) -> Result<Value> {
     result(compute(&a[0].int().into(), &a[1].int().into()).try_into().ok(), call)
 }
 

@@ -11,16 +11,16 @@ use num_traits::{Signed, ToPrimitive};
 use super::trim;
 use crate::{Error, Result, Type};
 
-/// The most digits before the decimal point.
+/// The maximum number of digits before the decimal point.
 pub(super) const MAX_DIGITS: i64 = 131_072;
-/// The most digits after the decimal point.
+/// The maximum number of digits after the decimal point.
 pub(super) const MAX_SCALE: u32 = 16_383;
 
 /// A `numeric`. `==` is identity, so 1.0 differs from 1.00; see [`Numeric::compare`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Numeric(pub(super) Repr);
 
-/// A finite value is an integer and the number of its digits that are decimals.
+/// A finite value is stored as an unscaled integer and a scale.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Repr {
     Small(i128, u32),
@@ -32,7 +32,6 @@ pub(super) enum Repr {
 impl Numeric {
     pub(super) const NAN: Numeric = Numeric(Repr::NaN);
     pub(super) const ZERO: Numeric = Numeric::new(0, 0);
-    /// 1.
     pub const ONE: Numeric = Numeric::new(1, 0);
 
     /// `unscaled / 10^scale`, displayed with `scale` decimals.
@@ -40,7 +39,7 @@ impl Numeric {
         Numeric(Repr::Small(unscaled, scale))
     }
 
-    /// The input function.
+    /// Parses PostgreSQL's text format.
     pub fn parse(text: &str) -> Result<Self> {
         let (trimmed, invalid) = (trim(text), || Error::syntax(Type::Numeric, text));
         let is_negative = trimmed.starts_with('-');
@@ -77,13 +76,13 @@ impl Numeric {
 
     /// Compares by value. NaN is greater than all numbers.
     pub fn compare(&self, other: &Self) -> Ordering {
-        if let Some((left, right, _)) = self.small_pair(other) {
+        if let Some((left, right, _)) = self.align_small(other) {
             left.cmp(&right)
         } else if self.is_finite() && other.is_finite() {
-            let (left, right, _) = self.big_pair(other);
+            let (left, right, _) = self.align_big(other);
             left.cmp(&right)
         } else {
-            self.class().cmp(&other.class())
+            self.sign_class().cmp(&other.sign_class())
         }
     }
 
@@ -100,9 +99,10 @@ impl Numeric {
         matches!(self.0, Repr::Small(..) | Repr::Big(..))
     }
 
-    /// The class, the position of the first digit, and the digits without trailing zeros; inverted for negative numbers.
+    /// Appends an order-preserving key: the sign class, the exponent, and the digits without trailing zeros. The last
+    /// two are inverted for negative numbers.
     pub(crate) fn sort_key(&self, out: &mut Vec<u8>) {
-        out.push(self.class());
+        out.push(self.sign_class());
         if self.is_finite() && self.sign() != 0 {
             let (digits, start) = (self.digits(), out.len());
             out.extend((digits.len() as u32 + (1 << 30) - self.scale()).to_be_bytes());
@@ -127,7 +127,7 @@ impl Numeric {
     /// A negative scale appends zeros. The limits are not checked; see [`Numeric::checked`].
     pub(super) fn from_big(unscaled: BigInt, scale: i64) -> Self {
         if scale < 0 {
-            return Numeric::from_big(unscaled * ten_to(-scale), 0);
+            return Numeric::from_big(unscaled * pow10(-scale), 0);
         }
         match unscaled.to_i128() {
             Some(small) => Numeric::new(small, scale as u32),
@@ -187,7 +187,7 @@ impl Numeric {
     }
 
     /// Both values as integers at the larger scale, if they fit.
-    pub(super) fn small_pair(&self, other: &Self) -> Option<(i128, i128, u32)> {
+    pub(super) fn align_small(&self, other: &Self) -> Option<(i128, i128, u32)> {
         let (&Repr::Small(left, one), &Repr::Small(right, two)) = (&self.0, &other.0) else {
             return None;
         };
@@ -199,13 +199,13 @@ impl Numeric {
     }
 
     /// Both values as integers at the larger scale.
-    pub(super) fn big_pair(&self, other: &Self) -> (BigInt, BigInt, i64) {
+    pub(super) fn align_big(&self, other: &Self) -> (BigInt, BigInt, i64) {
         let scale = self.scale().max(other.scale());
-        let widen = |it: &Self| it.unscaled() * ten_to((scale - it.scale()).into());
+        let widen = |it: &Self| it.unscaled() * pow10((scale - it.scale()).into());
         (widen(self), widen(other), scale.into())
     }
 
-    fn class(&self) -> u8 {
+    fn sign_class(&self) -> u8 {
         match self.0 {
             Repr::NaN => 5,
             Repr::Infinity { .. } => (2 + 2 * self.sign()) as u8,
@@ -235,8 +235,8 @@ impl From<i64> for Numeric {
     }
 }
 
-/// The exponent is not negative.
-pub(super) fn ten_to(exponent: i64) -> BigInt {
+/// `exponent` must not be negative.
+pub(super) fn pow10(exponent: i64) -> BigInt {
     BigInt::from(10).pow(exponent as u32)
 }
 

@@ -19,8 +19,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("%", &[N, N], N, |a, _| binary(a, Numeric::remainder)),
     Function::new("mod", &[N, N], N, |a, _| binary(a, Numeric::remainder)),
     Function::new("div", &[N, N], N, |a, _| binary(a, |x, y| x.quotient(y, 0, TowardZero))),
-    Function::new("gcd", &[N, N], N, |a, _| binary(a, |x, y| divisors(x, y, Integer::gcd))),
-    Function::new("lcm", &[N, N], N, |a, _| binary(a, |x, y| divisors(x, y, Integer::lcm))),
+    Function::new("gcd", &[N, N], N, |a, _| binary(a, |x, y| gcd_or_lcm(x, y, Integer::gcd))),
+    Function::new("lcm", &[N, N], N, |a, _| binary(a, |x, y| gcd_or_lcm(x, y, Integer::lcm))),
     Function::new("+", &[N], N, |a, _| Ok(a[0].clone())),
     Function::new("-", &[N], N, |a, _| Ok(a[0].numeric().negate().into())),
     Function::new("@", &[N], N, |a, _| Ok(a[0].numeric().abs().into())),
@@ -59,7 +59,7 @@ fn scale(x: &Numeric) -> Value {
     x.is_finite().then(|| x.scale()).into()
 }
 
-fn divisors(
+fn gcd_or_lcm(
     x: &Numeric,
     y: &Numeric,
     compute: fn(&num_bigint::BigInt, &num_bigint::BigInt) -> num_bigint::BigInt,
@@ -67,7 +67,7 @@ fn divisors(
     if !x.is_finite() || !y.is_finite() {
         return Ok(Numeric::NAN);
     }
-    let (x, y, scale) = x.big_pair(y);
+    let (x, y, scale) = x.align_big(y);
     // The library's binary algorithm is quadratic in the number of bits.
     if x.bits().max(y.bits()) > 1 << 15 {
         return Err(Error::unsupported(

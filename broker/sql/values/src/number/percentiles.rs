@@ -26,17 +26,17 @@ const fn ordered(
         .ordered_set()
 }
 
-/// The value at a fraction of the rows, of which there is at least one.
-type Pick = fn(&[Value], f64, &Call<'_>) -> Result<Value>;
+/// Computes a percentile of sorted, non-empty rows.
+type PercentileFn = fn(&[Value], f64, &Call<'_>) -> Result<Value>;
 
 struct Percentile {
     fractions: Value,
     rows: Vec<Value>,
     bytes: usize,
-    pick: Pick,
+    pick: PercentileFn,
 }
 
-fn start(pick: Pick) -> Box<dyn Accumulator> {
+fn start(pick: PercentileFn) -> Box<dyn Accumulator> {
     Box::new(Percentile {
         fractions: Value::Null,
         rows: Vec::new(),
@@ -119,7 +119,7 @@ fn continuous(rows: &[Value], fraction: f64, call: &Call<'_>) -> Result<Value> {
     }
 }
 
-/// The first of the longest runs of equal values, and the current run.
+/// The state of `mode`: the longest run of equal values so far, and the current run. The earlier run wins a tie.
 #[derive(Default)]
 struct Mode {
     best: (Value, u64),

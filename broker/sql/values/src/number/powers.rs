@@ -10,18 +10,18 @@ use num_traits::{Signed, Zero};
 
 use super::arithmetic::Rounding::{Nearest, TowardZero};
 use super::arithmetic::{MAX_RESULT_SCALE, MIN_DIGITS};
-use super::numeric::{MAX_DIGITS, Numeric, overflow, ten_to};
+use super::numeric::{MAX_DIGITS, Numeric, overflow, pow10};
 use super::numeric_functions::binary;
 use super::{invalid_logarithm, invalid_power, negative_root};
 use crate::Type::{Int4, Numeric as N};
 use crate::{Error, Function, Result};
 
 const GUARD_DIGITS: i64 = 20;
-/// The most digits with which a series is summed.
+/// The maximum working precision of a series expansion, in digits.
 const MAX_PRECISION: i64 = 5000;
-/// `exp` overflows or is zero from this argument on.
+/// `exp` overflows, or underflows to zero, for arguments of at least this magnitude.
 const MAX_EXPONENT: f64 = 6000.0;
-/// Rounded to 15 digits, which decides the scale when a result is near a power of ten.
+/// Deliberately rounded to 15 digits: the rounding affects the scale of results near a power of ten.
 #[expect(clippy::approx_constant)]
 const LOG10_E: f64 = 0.434294481903252;
 const TEN: Numeric = Numeric::new(10, 0);
@@ -40,7 +40,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// The square root of a finite number that is not negative.
-pub(super) fn root_at(x: &Numeric, scale: i64) -> Numeric {
+pub(super) fn sqrt_with_scale(x: &Numeric, scale: i64) -> Numeric {
     let root = x.round(2 * scale + 2, TowardZero).unscaled().sqrt();
     Numeric::from_big(root, scale + 1).round(scale, Nearest)
 }
@@ -49,7 +49,7 @@ fn sqrt(x: &Numeric) -> Result<Numeric> {
     match x.sign() {
         ..0 => Err(negative_root()),
         _ if !x.is_finite() => Ok(x.clone()),
-        _ => Ok(root_at(x, result_scale(2 * x.leading_group().0 + 1, [x]))),
+        _ => Ok(sqrt_with_scale(x, result_scale(2 * x.leading_group().0 + 1, [x]))),
     }
 }
 
@@ -57,14 +57,14 @@ fn exp(x: &Numeric) -> Result<Numeric> {
     if !x.is_finite() {
         return Ok(if x.sign() < 0 { Numeric::ZERO } else { x.clone() });
     }
-    exp_at(x, result_scale((estimate(x) * LOG10_E) as i32 as i64, [x]))
+    exp_with_scale(x, result_scale((approx_f64(x) * LOG10_E) as i32 as i64, [x]))
 }
 
 fn ln(x: &Numeric) -> Result<Numeric> {
     match x.sign() {
         sign @ ..=0 => Err(invalid_logarithm(sign == 0)),
         _ if !x.is_finite() => Ok(x.clone()),
-        _ => ln_at(x, result_scale(ln_exponent(x), [x])),
+        _ => ln_with_scale(x, result_scale(ln_exponent(x), [x])),
     }
 }
 
@@ -80,7 +80,7 @@ fn log(base: &Numeric, x: &Numeric) -> Result<Numeric> {
             let exponent = ln_exponent(x) - ln_exponent(base);
             let scale = result_scale(exponent, [base, x]);
             let precision = scale + exponent.max(0) - ln_exponent(base).min(0) + GUARD_DIGITS;
-            ln_at(x, precision)?.quotient(&ln_at(base, precision)?, scale, Nearest)
+            ln_with_scale(x, precision)?.quotient(&ln_with_scale(base, precision)?, scale, Nearest)
         }
     }
 }
@@ -110,11 +110,11 @@ fn integer_power(x: &Numeric, count: i64) -> Result<Numeric> {
     let scale = result_scale(0, [x]);
     // The exact power is cheaper than a series if it is short, and the only way to a result with many digits.
     let exact_digits = (x.digits().len() as i64).max(x.scale().into()) * count.abs();
-    let is_long = estimate(x).log10() * count as f64 > MAX_RESULT_SCALE as f64;
+    let is_long = approx_f64(x).log10() * count as f64 > MAX_RESULT_SCALE as f64;
     if exact_digits > if is_long { 2 * MAX_DIGITS } else { MAX_PRECISION } {
         return match x.sign() {
             0 => Ok(Numeric::new(0, scale as u32)),
-            _ => power_at(x, &count.into(), scale),
+            _ => power_with_scale(x, &count.into(), scale),
         };
     }
     let unscaled = x.unscaled().pow(count.unsigned_abs() as u32);
@@ -130,22 +130,25 @@ fn real_power(x: &Numeric, y: &Numeric) -> Result<Numeric> {
         return Ok(Numeric::new(0, MIN_DIGITS as u32));
     }
     let rough = (8 - ln_exponent(x)).max(0);
-    let exponent = estimate(&ln_at(x, rough)?.product(y).round(rough, Nearest)) * LOG10_E;
+    let exponent = approx_f64(&ln_with_scale(x, rough)?.product(y).round(rough, Nearest)) * LOG10_E;
     if exponent > MAX_EXPONENT * LOG10_E {
         return Err(overflow());
     }
-    power_at(x, y, result_scale(exponent as i32 as i64, [x, y]))
+    power_with_scale(x, y, result_scale(exponent as i32 as i64, [x, y]))
 }
 
-fn power_at(x: &Numeric, y: &Numeric, scale: i64) -> Result<Numeric> {
+fn power_with_scale(x: &Numeric, y: &Numeric, scale: i64) -> Result<Numeric> {
     let extra = y.exponent().max(0) + GUARD_DIGITS;
-    let digits = estimate(&ln_at(x, extra)?.product(y)) * LOG10_E;
+    let digits = approx_f64(&ln_with_scale(x, extra)?.product(y)) * LOG10_E;
     if digits > MAX_DIGITS as f64 {
         return Err(overflow());
     } else if digits > MAX_EXPONENT * LOG10_E {
         return Err(too_precise());
     }
-    exp_at(&ln_at(x, scale + digits.max(0.0) as i64 + extra)?.product(y), scale)
+    exp_with_scale(
+        &ln_with_scale(x, scale + digits.max(0.0) as i64 + extra)?.product(y),
+        scale,
+    )
 }
 
 /// Enough decimals for 16 digits of a result near `10^exponent`, and no fewer than the arguments have.
@@ -154,11 +157,11 @@ fn result_scale<const N: usize>(exponent: i64, arguments: [&Numeric; N]) -> i64 
     scales.fold(MIN_DIGITS - exponent, i64::max).min(MAX_RESULT_SCALE)
 }
 
-fn estimate(x: &Numeric) -> f64 {
+fn approx_f64(x: &Numeric) -> f64 {
     x.to_string().parse().unwrap_or(f64::NAN)
 }
 
-/// About the power of ten of `ln(x)`, from the first two digits of `x` in base 10,000.
+/// Estimates the decimal exponent of `ln(x)` from the first two base-10,000 digits of `x`.
 fn ln_exponent(x: &Numeric) -> i64 {
     let distance = x.sum(&Numeric::new(-1, 0));
     if distance.abs().compare(&Numeric::new(1, 1)).is_le() {
@@ -171,13 +174,13 @@ fn ln_exponent(x: &Numeric) -> i64 {
     (leading.ln() + last as f64 * LN_10).abs().log10() as i64
 }
 
-fn ln_at(x: &Numeric, scale: i64) -> Result<Numeric> {
+fn ln_with_scale(x: &Numeric, scale: i64) -> Result<Numeric> {
     let precision = scale + GUARD_DIGITS;
     if precision > MAX_PRECISION {
         return Err(too_precise());
     }
-    let one = ten_to(precision);
-    let mantissa = x.unscaled() * &one / ten_to(x.exponent() + i64::from(x.scale()));
+    let one = pow10(precision);
+    let mantissa = x.unscaled() * &one / pow10(x.exponent() + i64::from(x.scale()));
     let mut sum = ln_series(mantissa, &one);
     if x.exponent() != 0 {
         sum += ln_series(&one * 10, &one) * x.exponent();
@@ -201,15 +204,15 @@ fn ln_series(mut x: BigInt, one: &BigInt) -> BigInt {
 }
 
 /// Sums the series for `x / 2^n`, and squares the sum `n` times.
-fn exp_at(x: &Numeric, scale: i64) -> Result<Numeric> {
-    let size = estimate(x);
+fn exp_with_scale(x: &Numeric, scale: i64) -> Result<Numeric> {
+    let size = approx_f64(x);
     if size >= MAX_EXPONENT {
         return Err(overflow());
     } else if size <= -MAX_EXPONENT {
         return Ok(Numeric::new(0, scale as u32));
     }
     let precision = scale + (size * LOG10_E).max(0.0) as i64 + GUARD_DIGITS;
-    let (one, halvings) = (ten_to(precision), size.abs().max(1.0).log2() as u32 + 6);
+    let (one, halvings) = (pow10(precision), size.abs().max(1.0).log2() as u32 + 6);
     let reduced = x.round(precision, Nearest).unscaled() >> halvings;
     let (mut sum, mut term, mut count) = (BigInt::ZERO, one.clone(), 1);
     while term.abs().is_positive() {

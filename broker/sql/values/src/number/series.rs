@@ -3,29 +3,29 @@
 use std::cmp::Ordering;
 
 use super::arithmetic::Rounding::{Floor, TowardZero};
-use super::integer::fit;
+use super::integer::check_range;
 use super::numeric::Numeric;
 use crate::Type::{Any, AnyArray, AnyElement, Float8, Int4, Int8, Numeric as N, Text};
 use crate::{Call, Error, Function, Result, Value, compare};
 
 #[rustfmt::skip]
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("generate_series", &[Int4, Int4], Int4, integers).set(&[]),
-    Function::new("generate_series", &[Int4, Int4, Int4], Int4, integers).set(&[]),
-    Function::new("generate_series", &[Int8, Int8], Int8, integers).set(&[]),
-    Function::new("generate_series", &[Int8, Int8, Int8], Int8, integers).set(&[]),
-    Function::new("generate_series", &[N, N], N, numerics).set(&[]),
-    Function::new("generate_series", &[N, N, N], N, numerics).set(&[]),
+    Function::new("generate_series", &[Int4, Int4], Int4, integer_series).set(&[]),
+    Function::new("generate_series", &[Int4, Int4, Int4], Int4, integer_series).set(&[]),
+    Function::new("generate_series", &[Int8, Int8], Int8, integer_series).set(&[]),
+    Function::new("generate_series", &[Int8, Int8, Int8], Int8, integer_series).set(&[]),
+    Function::new("generate_series", &[N, N], N, numeric_series).set(&[]),
+    Function::new("generate_series", &[N, N, N], N, numeric_series).set(&[]),
     Function::new("width_bucket", &[Float8, Float8, Float8, Int4], Int4, float_bucket),
     Function::new("width_bucket", &[N, N, N, Int4], Int4, numeric_bucket),
     Function::new("width_bucket", &[AnyElement, AnyArray], Int4, threshold_bucket),
     Function::new("pg_size_pretty", &[Int8], Text, |a, _| pretty_size(&a[0].int().into())),
     Function::new("pg_size_pretty", &[N], Text, |a, _| pretty_size(a[0].numeric())),
-    Function::new("num_nulls", &[Any], Int4, |a, _| Ok(nulls(a).into())).variadic().accepts_null(),
-    Function::new("num_nonnulls", &[Any], Int4, |a, _| Ok((a.len() as i64 - nulls(a)).into())).variadic().accepts_null(),
+    Function::new("num_nulls", &[Any], Int4, |a, _| Ok(count_nulls(a).into())).variadic().accepts_null(),
+    Function::new("num_nonnulls", &[Any], Int4, |a, _| Ok((a.len() as i64 - count_nulls(a)).into())).variadic().accepts_null(),
 ];
 
-fn integers(a: &[Value], call: &Call<'_>) -> Result<Value> {
+fn integer_series(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let [start, stop, step] = [a[0].int(), a[1].int(), a.get(2).map_or(1, Value::int)].map(i128::from);
     let count = (stop - start + step).checked_div(step).ok_or_else(zero_step)?.max(0);
     let bytes = usize::try_from(count * size_of::<Value>() as i128);
@@ -35,7 +35,7 @@ fn integers(a: &[Value], call: &Call<'_>) -> Result<Value> {
     ))
 }
 
-fn numerics(a: &[Value], call: &Call<'_>) -> Result<Value> {
+fn numeric_series(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let step = a.get(2).map_or(const { &Numeric::ONE }, Value::numeric);
     if !a.iter().all(|it| it.numeric().is_finite()) {
         return Err(Error::invalid(
@@ -92,13 +92,13 @@ fn bucket(a: &[Value], call: &Call<'_>, is_valid: bool, inside: impl Fn() -> Res
         direction if order(0, 2) != direction => Ok(a[3].int() + 1),
         _ => inside(),
     };
-    Ok(fit(Some(bucket?), Int4)?.into())
+    Ok(check_range(Some(bucket?), Int4)?.into())
 }
 
-/// The probes are spelled out because they decide the result for an array that is not sorted.
+/// The binary search is written out because its probe order determines the result for an unsorted array.
 fn threshold_bucket(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let thresholds = a[1].array();
-    if nulls(thresholds) > 0 {
+    if count_nulls(thresholds) > 0 {
         return Err(Error::new("22004", "thresholds array must not contain NULLs"));
     }
     super::require_order(call.types[0])?;
@@ -128,6 +128,6 @@ fn pretty_size(bytes: &Numeric) -> Result<Value> {
     Ok(format!("{rounded} {}", units[0]).into())
 }
 
-fn nulls(values: &[Value]) -> i64 {
+fn count_nulls(values: &[Value]) -> i64 {
     values.iter().filter(|it| it.is_null()).count() as i64
 }

@@ -1,6 +1,6 @@
 //! Averages, variances and regressions of floats, by the algorithm of Youngs and Cramer.
 //!
-//! The order of the operations decides the last digits, so the formulas must not be rearranged.
+//! The order of operations affects rounding in the last digits, so the formulas must not be rearranged.
 
 use super::float::checked;
 use super::float_format::positive_nan;
@@ -52,7 +52,7 @@ struct Moments {
 
 struct Statistic {
     moments: Moments,
-    /// Called only if there are rows.
+    /// Computes the result. Called only if there is at least one row.
     finish: fn(&Moments) -> Option<f64>,
 }
 

@@ -1,7 +1,7 @@
 //! Aggregates that fold their rows into one value, and the exact averages and variances.
 
 use super::numeric::Numeric;
-use super::powers::root_at;
+use super::powers::sqrt_with_scale;
 use super::{float, integer};
 use crate::Type::{Bool, Float4, Float8, Int2, Int4, Int8, Numeric as N};
 use crate::{Accumulator, Aggregate, Call, Result, Type, Value};
@@ -37,7 +37,7 @@ pub(super) const AGGREGATES: &[Aggregate] = aggregates![
     Aggregate::new("bool_or", &[Bool], Bool, || fold(|x, y, _| Ok((x.bool() || y.bool()).into()))),
 ];
 
-/// Starts with the first row, and combines each other row with the result so far.
+/// An accumulator that starts with the first row and combines each later row with the running result.
 struct Fold {
     value: Value,
     combine: fn(&Value, &Value, Type) -> Result<Value>,
@@ -63,14 +63,14 @@ impl Accumulator for Fold {
 }
 
 fn add_integers(x: &Value, y: &Value, of: Type) -> Result<Value> {
-    integer::fit(x.int().checked_add(y.int()), of).map(Value::Int)
+    integer::check_range(x.int().checked_add(y.int()), of).map(Value::Int)
 }
 
 struct Sums {
     count: i64,
     total: Numeric,
     squares: Option<Numeric>,
-    /// Called only if there are rows.
+    /// Computes the result. Called only if there is at least one row.
     finish: fn(&Sums) -> Result<Option<Numeric>>,
 }
 
@@ -104,7 +104,7 @@ impl Sums {
     fn deviation(&self, correction: i64) -> Result<Option<Numeric>> {
         let root = |it: Numeric| {
             if it.is_finite() {
-                root_at(&it, it.scale().into())
+                sqrt_with_scale(&it, it.scale().into())
             } else {
                 it
             }
@@ -128,7 +128,7 @@ impl Accumulator for Sums {
     }
 
     fn remove(&mut self, a: &[Value]) -> bool {
-        // A numeric may have set the scale of the total.
+        // Only integers can be removed exactly: a `numeric` may have increased the scale of the total.
         let (Value::Int(integer), None) = (&a[0], &self.squares) else {
             return false;
         };

@@ -11,21 +11,21 @@ pub(super) enum Item {
     Point,
     Comma,
     Currency,
-    /// `MI`
+    /// `MI`: a minus sign if the number is negative.
     Minus,
-    /// `PL`
+    /// `PL`: a plus sign unless the number is negative.
     Plus,
-    /// `SG`
+    /// `SG`: a plus or minus sign at this position.
     Sign,
     /// `S`: a sign next to the digits.
     Anchored,
-    /// `PR`
+    /// `PR`: angle brackets around a negative number.
     Brackets,
-    /// `FM`
+    /// `FM`: fill mode, which suppresses padding.
     Compact,
-    /// `V`
+    /// `V`: multiplies by ten for each following digit.
     Shift,
-    /// `EEEE`
+    /// `EEEE`: scientific notation.
     Exponent,
     Ordinal {
         is_upper: bool,
@@ -38,7 +38,7 @@ pub(super) enum Item {
 #[derive(Default)]
 pub(super) struct Template {
     pub(super) items: Vec<Item>,
-    /// The digits before the point, after it, and after `V`.
+    /// The number of digits before the decimal point, after it, and after `V`.
     pub(super) whole: usize,
     pub(super) decimals: usize,
     pub(super) shift: usize,

@@ -2,7 +2,7 @@
 
 use super::arithmetic::Rounding::Nearest;
 use super::float_format::split_exponent;
-use super::numeric::{Numeric, ten_to};
+use super::numeric::{Numeric, pow10};
 use super::template::{Item, Template};
 use crate::Type::{Float4, Float8, Int4, Int8, Numeric as N, Text};
 use crate::{Call, Error, Function, Result, Type, Value};
@@ -39,12 +39,12 @@ fn to_char(a: &[Value], call: &Call<'_>) -> Result<Value> {
     writer.write().map(Value::Text)
 }
 
-/// The rounded number. A float has no more decimals than are significant, and the template is shortened to those.
+/// Rounds the number to the template's decimals. For a float, those are first capped at its significant digits.
 fn decimal(value: &Value, of: Type, template: &mut Template) -> Result<String> {
-    let factor = Numeric::from_big(ten_to(template.shift as i64), 0);
+    let factor = Numeric::from_big(pow10(template.shift as i64), 0);
     let exact = match value {
         Value::Float(number) => {
-            let shifted = super::float::result(number * factor.to_float(of)?, of, true, true)?.float();
+            let shifted = super::float::checked_value(number * factor.to_float(of)?, of, true, true)?.float();
             let whole = format!("{:.0}", shifted.abs()).replace("inf", "Infinity").len();
             let significant: usize = if of == Float4 { 6 } else { 15 };
             template.decimals = template.decimals.min(significant.saturating_sub(whole));
@@ -94,7 +94,7 @@ struct Writer<'a> {
     padding: usize,
     is_negative: bool,
     is_compact: bool,
-    /// With `FM`, the last of the digits that is shown.
+    /// With `FM`, the index of the last digit to print.
     last_shown: Option<usize>,
     /// The slot after which a closing sign is written, counted from 1.
     last_slot: usize,

@@ -54,7 +54,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads a digit or the point, and a sign next to it. Stops at the last byte that it has used.
+    /// Reads a digit or decimal point and any adjacent sign. Leaves the last byte read for the caller to skip.
     fn read_slot(&mut self, item: Item) {
         let template = self.template;
         self.skip(usize::from(self.rest.starts_with(b" ")));

@@ -8,7 +8,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("||", &[Bytea, Bytea], Bytea, |a, call| join(&[a[0].bytes(), a[1].bytes()], call)),
     Function::new("length", &[Bytea], Int4, |a, _| Ok((a[0].bytes().len() as i64).into())),
     Function::new("octet_length", &[Bytea], Int4, |a, _| Ok((a[0].bytes().len() as i64).into())),
-    Function::new("bit_length", &[Bytea], Int4, |a, _| super::bits(a[0].bytes().len())),
+    Function::new("bit_length", &[Bytea], Int4, |a, _| super::bit_length(a[0].bytes().len())),
     Function::new("bit_count", &[Bytea], Int8, |a, _| Ok(Value::Int(a[0].bytes().iter().map(|it| i64::from(it.count_ones())).sum()))),
     Function::new("substr", &[Bytea, Int4], Bytea, substring),
     Function::new("substr", &[Bytea, Int4, Int4], Bytea, substring),
@@ -20,8 +20,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("btrim", &[Bytea, Bytea], Bytea, |a, _| Ok(trim(a, true, true))),
     Function::new("ltrim", &[Bytea, Bytea], Bytea, |a, _| Ok(trim(a, true, false))),
     Function::new("rtrim", &[Bytea, Bytea], Bytea, |a, _| Ok(trim(a, false, true))),
-    Function::new("get_byte", &[Bytea, Int4], Int4, |a, _| Ok(i64::from(a[0].bytes()[index(a, 1)?]).into())),
-    Function::new("get_bit", &[Bytea, Int8], Int4, |a, _| Ok(i64::from((a[0].bytes()[index(a, 8)?] >> (a[1].int() % 8)) & 1).into())),
+    Function::new("get_byte", &[Bytea, Int4], Int4, |a, _| Ok(i64::from(a[0].bytes()[byte_index(a, 1)?]).into())),
+    Function::new("get_bit", &[Bytea, Int8], Int4, |a, _| Ok(i64::from((a[0].bytes()[byte_index(a, 8)?] >> (a[1].int() % 8)) & 1).into())),
     Function::new("set_byte", &[Bytea, Int4, Int4], Bytea, set_byte),
 ];
 
@@ -35,16 +35,16 @@ fn split(bytes: &[u8], at: i64) -> (&[u8], &[u8]) {
 }
 
 fn substring(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let (skipped, count) = super::span(a)?;
+    let (skipped, count) = super::substring_span(a)?;
     Ok(split(split(a[0].bytes(), skipped).1, count).0.to_vec().into())
 }
 
 fn overlay(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (bytes, (before, after)) = (a[0].bytes(), super::overlaid(a, a[1].bytes().len() as i64)?);
+    let (bytes, (before, after)) = (a[0].bytes(), super::overlay_span(a, a[1].bytes().len() as i64)?);
     join(&[split(bytes, before).0, a[1].bytes(), split(bytes, after).1], call)
 }
 
-/// Searches as in a string, which takes linear time.
+/// Maps bytes to characters in order to use the linear-time string search.
 fn position(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let [text, part] = [0, 1].map(|at| String::from_iter(a[at].bytes().iter().copied().map(char::from)));
     Ok(text.find(&part).map_or(0, |at| super::length(&text[..at]) + 1).into())
@@ -59,11 +59,11 @@ fn trim(a: &[Value], from_start: bool, from_end: bool) -> Value {
     bytes[..bytes.len() - trailing].to_vec().into()
 }
 
-/// The byte that an index means, if each byte has `parts` indexes.
-fn index(a: &[Value], parts: i64) -> Result<usize> {
-    let (index, last) = (a[1].int(), a[0].bytes().len() as i64 * parts - 1);
+/// Bounds-checks the index argument and returns its byte position. `per_byte` is 8 for a bit index, else 1.
+fn byte_index(a: &[Value], per_byte: i64) -> Result<usize> {
+    let (index, last) = (a[1].int(), a[0].bytes().len() as i64 * per_byte - 1);
     match (0..=last).contains(&index) {
-        true => Ok((index / parts) as usize),
+        true => Ok((index / per_byte) as usize),
         false => Err(Error::new(
             "2202E",
             format!("index {index} out of valid range, 0..{last}"),
@@ -73,6 +73,6 @@ fn index(a: &[Value], parts: i64) -> Result<usize> {
 
 fn set_byte(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let mut bytes = a[0].bytes().to_vec();
-    bytes[index(a, 1)?] = a[2].int() as u8;
+    bytes[byte_index(a, 1)?] = a[2].int() as u8;
     Ok(bytes.into())
 }

@@ -13,8 +13,11 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 pub(super) const AGGREGATES: &[Aggregate] = &[
-    Aggregate::new("string_agg", &[Text, Text], Text, || Box::new(Joined(Value::Null))).strict_in(1),
-    Aggregate::new("string_agg", &[Bytea, Bytea], Bytea, || Box::new(Joined(Value::Null))).strict_in(1),
+    Aggregate::new("string_agg", &[Text, Text], Text, || Box::new(StringAgg(Value::Null))).strict_in(1),
+    Aggregate::new("string_agg", &[Bytea, Bytea], Bytea, || {
+        Box::new(StringAgg(Value::Null))
+    })
+    .strict_in(1),
 ];
 
 fn concat_ws(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -110,9 +113,9 @@ fn take_position(rest: &mut &str) -> Option<usize> {
     Some(position)
 }
 
-struct Joined(Value);
+struct StringAgg(Value);
 
-impl Accumulator for Joined {
+impl Accumulator for StringAgg {
     fn add(&mut self, a: &[Value], call: &Call<'_>) -> Result<()> {
         let parts = [&a[1], &a[0]].into_iter().filter(|it| !it.is_null());
         match &mut self.0 {

@@ -1,4 +1,4 @@
-//! Input, output and casts.
+//! Text and binary formats and casts of strings, `bytea` and `uuid`.
 //!
 //! A `"char"` is one byte. It is held as the character with that code, which keeps the order; zero is the empty string.
 
@@ -57,7 +57,7 @@ pub(crate) fn to_binary(of: Type, value: &Value, _: &Session, out: &mut Vec<u8>)
     Ok(())
 }
 
-/// Between `"char"` and `integer`.
+/// Casts between `"char"` and `integer`.
 pub(crate) fn cast(value: &Value, from: Type, _: Type) -> Result<Value> {
     if from == Char {
         return Ok(i64::from(to_byte(value).cast_signed()).into());
@@ -66,7 +66,7 @@ pub(crate) fn cast(value: &Value, from: Type, _: Type) -> Result<Value> {
     Ok(from_byte(byte.cast_unsigned()))
 }
 
-/// `varchar(n)` cuts; `character(n)` also pads.
+/// `varchar(n)` truncates; `character(n)` also pads with spaces.
 pub(crate) fn apply_modifiers(value: &Value, to: Type, modifiers: &[i64], session: &Session) -> Result<Value> {
     let &[length @ 1..=MAX_DECLARED_LENGTH] = modifiers else {
         let message = format!("length for type {to} must be between 1 and {MAX_DECLARED_LENGTH}");

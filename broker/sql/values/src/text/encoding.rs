@@ -12,7 +12,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
-/// The bytes in one line of base64.
+/// The number of input bytes per line of base64 output.
 const LINE_BYTES: usize = 57;
 const SPACES: [char; 4] = [' ', '\t', '\n', '\r'];
 
@@ -68,7 +68,7 @@ pub(super) fn from_escaped(text: &str) -> Result<Vec<u8>> {
     }
 }
 
-/// Text cannot contain a zero byte.
+/// Validates UTF-8 and rejects NUL, which `text` cannot contain.
 pub(super) fn utf8(bytes: &[u8]) -> Result<&str> {
     let byte = match str::from_utf8(bytes) {
         Ok(text) if !text.contains('\0') => return Ok(text),

@@ -22,8 +22,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("!~~", &[Bytea, Bytea], Bool, |a, call| Ok((!matches(a[0].bytes(), a[1].bytes(), false, call)?).into())),
     Function::new("like_escape", &[Text, Text], Text, like_escape),
     Function::new("like_escape", &[Bytea, Bytea], Bytea, |a, _| Ok(with_backslashes(a[0].bytes().iter().copied(), a[1].bytes().iter().copied())?.into())),
-    Function::new("similar_to_escape", &[Text], Text, |a, _| Ok(similar(a[0].text(), "\\")?.into())),
-    Function::new("similar_to_escape", &[Text, Text], Text, |a, _| Ok(similar(a[0].text(), a[1].text())?.into())),
+    Function::new("similar_to_escape", &[Text], Text, |a, _| Ok(similar_to_regex(a[0].text(), "\\")?.into())),
+    Function::new("similar_to_escape", &[Text, Text], Text, |a, _| Ok(similar_to_regex(a[0].text(), a[1].text())?.into())),
 ];
 
 fn like(a: &[Value], call: &Call<'_>) -> Result<bool> {
@@ -36,7 +36,7 @@ fn ilike(a: &[Value], of: Type, call: &Call<'_>) -> Result<bool> {
     matches(fold(a[0].text()).as_bytes(), fold(a[1].text()).as_bytes(), true, call)
 }
 
-/// After a mismatch, only the latest `%` needs to take one more character.
+/// Matches a `LIKE` pattern. After a mismatch, it is enough to backtrack to the most recent `%`.
 fn matches(mut text: &[u8], mut pattern: &[u8], is_utf8: bool, call: &Call<'_>) -> Result<bool> {
     let width = |first: u8| {
         if is_utf8 {
@@ -99,7 +99,7 @@ fn at_most_one<T>(mut escape: impl Iterator<Item = T>) -> Result<Option<T>> {
 }
 
 /// Two escaped double quotes enclose the part that `substring` returns. The part before them is as short as possible.
-pub(super) fn similar(pattern: &str, escape: &str) -> Result<String> {
+pub(super) fn similar_to_regex(pattern: &str, escape: &str) -> Result<String> {
     let (escape, mut chars, mut out) = (at_most_one(escape.chars())?, pattern.chars(), "^(?:".to_owned());
     let mut separators = ["){1,1}?(", "){1,1}(?:"].into_iter();
     // In brackets, `]` is an ordinary character at the start or after a leading `^`.

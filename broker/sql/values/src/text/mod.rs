@@ -28,7 +28,7 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
 ];
 pub(crate) static AGGREGATES: &[Aggregate] = concat::AGGREGATES;
 
-/// The steps that are left for matching a pattern.
+/// The remaining work budget of a pattern match, in steps.
 struct Budget<'a>(usize, &'a Session);
 
 impl<'a> Budget<'a> {
@@ -62,13 +62,13 @@ fn prefix(text: &str, count: i64) -> &str {
     }
 }
 
-/// What follows the first `count` characters.
+/// Returns the text after the first `count` characters.
 fn suffix(text: &str, count: i64) -> &str {
     &text[prefix(text, count).len()..]
 }
 
 /// How many characters or bytes `substring` skips, and how many it takes.
-fn span(a: &[Value]) -> Result<(i64, i64)> {
+fn substring_span(a: &[Value]) -> Result<(i64, i64)> {
     let skipped = a[1].int() - 1;
     match a.get(2).map_or(i64::MAX, Value::int) {
         ..0 => Err(negative_length()),
@@ -76,8 +76,8 @@ fn span(a: &[Value]) -> Result<(i64, i64)> {
     }
 }
 
-/// How many characters or bytes `overlay` keeps at the start, and how many it skips for the end.
-fn overlaid(a: &[Value], default_count: i64) -> Result<(i64, i64)> {
+/// Returns where the prefix that `overlay` keeps ends and where the kept suffix starts, in characters or bytes.
+fn overlay_span(a: &[Value], default_count: i64) -> Result<(i64, i64)> {
     let (start, count) = (a[2].int(), a.get(3).map_or(default_count, Value::int));
     match start {
         ..=0 => Err(negative_length()),
@@ -90,11 +90,11 @@ fn negative_length() -> Error {
     Error::new("22011", "negative substring length not allowed")
 }
 
-fn bits(bytes: usize) -> Result<Value> {
+fn bit_length(bytes: usize) -> Result<Value> {
     (i32::try_from(bytes * 8).map(Value::from)).map_err(|_| Error::out_of_range(Type::Int4))
 }
 
-/// An array or a set of rows, within the limit for one value.
+/// Builds an array, or the rows of a set-returning function, within the size limit.
 fn collect(values: impl Iterator<Item = Result<Value>>, call: &Call<'_>) -> Result<Value> {
     let mut bytes = 0;
     let checked = values.map(|value| {

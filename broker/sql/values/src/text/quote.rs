@@ -3,7 +3,7 @@
 use crate::Type::{AnyElement, Array, Bool, Text};
 use crate::{Call, Error, Function, Result, Value, cast};
 
-/// The keywords that are not allowed as every kind of name, in order.
+/// The keywords that must be quoted as identifiers, sorted for binary search.
 #[rustfmt::skip]
 const KEYWORDS: &[&str] = &[
     "all", "analyse", "analyze", "and", "any", "array", "as", "asc", "asymmetric", "authorization", "between",

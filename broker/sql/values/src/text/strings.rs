@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::characters::{is_alphanumeric, lower, lowercase, upper, uppercase};
-use super::{length, prefix, span, suffix};
+use super::{length, prefix, substring_span, suffix};
 use crate::Type::{AnyNonArray, Array, Bool, Bpchar, Int4, Text};
 use crate::{Call, Error, Function, Result, Value, cast};
 
@@ -20,7 +20,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("character_length", &[Bpchar], Int4, unpadded_length),
     Function::new("octet_length", &[Text], Int4, |a, _| Ok((a[0].text().len() as i64).into())),
     Function::new("octet_length", &[Bpchar], Int4, |a, _| Ok((a[0].text().len() as i64).into())),
-    Function::new("bit_length", &[Text], Int4, |a, _| super::bits(a[0].text().len())),
+    Function::new("bit_length", &[Text], Int4, |a, _| super::bit_length(a[0].text().len())),
     Function::new("lower", &[Text], Text, |a, _| Ok(lowercase(a[0].text()).into())),
     Function::new("upper", &[Text], Text, |a, _| Ok(uppercase(a[0].text()).into())),
     Function::new("initcap", &[Text], Text, initcap),
@@ -103,12 +103,12 @@ fn pad(a: &[Value], call: &Call<'_>, is_left: bool) -> Result<Value> {
 }
 
 fn substring(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let (skipped, count) = span(a)?;
+    let (skipped, count) = substring_span(a)?;
     Ok(prefix(suffix(a[0].text(), skipped), count).into())
 }
 
 fn overlay(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (text, (before, after)) = (a[0].text(), super::overlaid(a, length(a[1].text()))?);
+    let (text, (before, after)) = (a[0].text(), super::overlay_span(a, length(a[1].text()))?);
     join(&[prefix(text, before), a[1].text(), suffix(text, after)], call)
 }
 

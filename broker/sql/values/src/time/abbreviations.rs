@@ -1,6 +1,6 @@
 //! The time zone abbreviations that PostgreSQL accepts by default. Both tables are sorted.
 
-/// With minutes east of Greenwich.
+/// Abbreviations with a fixed offset, in minutes east of UTC.
 #[rustfmt::skip]
 pub(super) static FIXED: &[(&str, i16)] = &[
     ("acdt", 630), ("acsst", 630), ("acst", 570), ("act", -300), ("acwst", 525), ("adt", -180), ("aedt", 660),
@@ -25,7 +25,7 @@ pub(super) static FIXED: &[(&str, i16)] = &[
     ("zulu", 0),
 ];
 
-/// Those whose offset has changed over time, with the zone that defines it.
+/// Abbreviations whose offset has changed over time, each with the zone that defines it.
 #[rustfmt::skip]
 pub(super) static HISTORICAL: &[(&str, &str)] = &[
     ("amst", "Asia/Yerevan"), ("anast", "Asia/Anadyr"), ("anat", "Asia/Anadyr"),

@@ -9,7 +9,7 @@ pub(super) const HOUR: i64 = 60 * MINUTE;
 pub(super) const DAY: i64 = 24 * HOUR;
 /// The Julian day of 1970-01-01. Julian day 0 is the first valid date.
 pub(super) const JULIAN_1970: i64 = 2_440_588;
-/// PostgreSQL's epoch, which shows in binary formats and in rounding.
+/// Days from 1970 to PostgreSQL's epoch, which affects binary formats and rounding.
 pub(super) const DAYS_TO_2000: i64 = 10_957;
 pub(super) const MICROS_TO_2000: i128 = (DAYS_TO_2000 * DAY) as i128;
 /// The calendar and the weekdays repeat after 400 years.
@@ -22,17 +22,17 @@ pub(super) const MONTHS: [&str; 12] = [
 #[rustfmt::skip]
 pub(super) const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
-/// What a calendar and a clock show.
+/// A local date and time without a time zone.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Civil {
-    /// Since 1970.
+    /// Days since 1970-01-01.
     pub(super) days: i64,
     /// Microseconds since midnight.
     pub(super) time: i64,
 }
 
 impl Civil {
-    /// A finite timestamp, seen from `offset` seconds east of Greenwich.
+    /// Converts a finite timestamp to local time at `offset` seconds east of UTC.
     pub(super) fn at(timestamp: i64, offset: i64) -> Self {
         let time = timestamp.rem_euclid(DAY) + offset * SECOND;
         Civil {
@@ -66,7 +66,7 @@ pub(super) fn checked_date(days: i64) -> Result<i64> {
     is_valid.then_some(days).ok_or_else(|| overflow("date out of range"))
 }
 
-/// Days since 1970. A day beyond the end of the month counts into the next.
+/// Returns the days since 1970. A day beyond the end of the month rolls over into the next month.
 pub(super) const fn days_from_date(year: i64, month: i64, day: i64) -> i64 {
     // Years start in March here, so that the leap day comes last.
     let (year, month) = if month > 2 {
@@ -78,7 +78,7 @@ pub(super) const fn days_from_date(year: i64, month: i64, day: i64) -> i64 {
     year * 365 + leap_days + (153 * month + 2) / 5 + day - 719_469
 }
 
-/// Year, month and day.
+/// Converts days since 1970 to year, month and day.
 pub(super) fn date_from_days(days: i64) -> (i64, i64, i64) {
     let quarter_days = 4 * (days + 719_468) + 3;
     let century = quarter_days.div_euclid(DAYS_PER_ERA);
@@ -118,7 +118,7 @@ pub(super) fn iso_week(days: i64) -> (i64, i64) {
     (year, (days - iso_year_start(year)) / 7 + 1)
 }
 
-/// Numbers periods of `length` years. The first starts in 1 AD, and the one before it is -1.
+/// Numbers `length`-year periods, such as centuries. Period 1 starts in 1 AD, and the preceding period is -1.
 pub(super) fn period(year: i64, length: i64) -> i64 {
     (year - 1).div_euclid(length) + i64::from(year > 0)
 }
@@ -128,7 +128,7 @@ pub(super) fn year_of_era(year: i64) -> i64 {
     if year > 0 { year } else { 1 - year }
 }
 
-/// Hours, minutes, and the microseconds in the minute. All have the sign of the argument.
-pub(super) fn clock(micros: i64) -> (i64, i64, i64) {
+/// Splits a duration into hours, minutes and remaining microseconds, all with the sign of the argument.
+pub(super) fn split_time(micros: i64) -> (i64, i64, i64) {
     (micros / HOUR, micros % HOUR / MINUTE, micros % MINUTE)
 }

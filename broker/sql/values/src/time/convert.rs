@@ -25,7 +25,7 @@ pub(crate) fn cast(value: &Value, from: Type, to: Type, session: &Session) -> Re
     Ok(converted.into())
 }
 
-/// A finite date or timestamp in the session's zone.
+/// Converts a finite date or timestamp to local time in the session's zone.
 pub(super) fn local(value: i64, of: Type, session: &Session) -> Civil {
     match of {
         Date => Civil { days: value, time: 0 },
@@ -41,7 +41,7 @@ pub(crate) fn apply_modifiers(value: &Value, of: Type, modifiers: &[i64]) -> Res
     Ok(match of {
         Type::Interval => {
             let (months, days, micros) = value.interval().wide();
-            i64::try_from(micros.abs() + step(digits) / 2).map_err(|_| wraparound())?;
+            i64::try_from(micros.abs() + rounding_step(digits) / 2).map_err(|_| wraparound())?;
             Interval::checked(months, days, round(micros, digits))?.into()
         }
         Time => (round(value.int().into(), digits) as i64).into(),
@@ -49,7 +49,7 @@ pub(crate) fn apply_modifiers(value: &Value, of: Type, modifiers: &[i64]) -> Res
     })
 }
 
-/// Halves are rounded away from the year 2000.
+/// Rounds to `digits` fractional digits. Ties round away from PostgreSQL's epoch, 2000-01-01.
 pub(super) fn round_timestamp(timestamp: i64, digits: i64) -> Result<i64> {
     match is_finite(timestamp) {
         true => checked_timestamp(round(i128::from(timestamp) - MICROS_TO_2000, digits) + MICROS_TO_2000),
@@ -58,11 +58,11 @@ pub(super) fn round_timestamp(timestamp: i64, digits: i64) -> Result<i64> {
 }
 
 fn round(micros: i128, digits: i64) -> i128 {
-    let step = step(digits);
+    let step = rounding_step(digits);
     (micros + micros.signum() * (step / 2)) / step * step
 }
 
-fn step(digits: i64) -> i128 {
+fn rounding_step(digits: i64) -> i128 {
     10_i128.pow(6 - digits.min(6) as u32)
 }
 

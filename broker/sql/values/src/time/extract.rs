@@ -1,6 +1,6 @@
 //! `extract` and `date_part`.
 
-use super::calendar::{self, Civil, DAY, JULIAN_1970, SECOND, clock, is_finite, period};
+use super::calendar::{self, Civil, DAY, JULIAN_1970, SECOND, is_finite, period, split_time};
 use super::unit::{self, Unit};
 use super::{Interval, convert};
 use crate::Type::{Date, Float8, Text, Time, Timestamp, TimestampTz};
@@ -25,9 +25,9 @@ enum Part {
     Null,
     Infinity(f64),
     Whole(i64),
-    /// Microseconds of a minute, in a unit with this many decimals.
+    /// Microseconds within the minute, and the number of decimal places of the requested unit.
     Seconds(i64, u32),
-    /// Microseconds.
+    /// Microseconds since 1970, or since midnight for a `time`.
     Epoch(i64),
     Length(Interval),
     Julian(Civil),
@@ -79,16 +79,16 @@ fn date_part(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 fn part(name: &str, value: &Value, of: Type, call: &Call<'_>) -> Result<Part> {
     let unit = Unit::by_field(name).ok_or_else(|| unit::unknown(name, of))?;
     let part = match of {
-        Type::Interval => of_interval(unit, value.interval()),
+        Type::Interval => interval_part(unit, value.interval()),
         Time if unit == Unit::Epoch => Some(Part::Epoch(value.int())),
-        Time => of_clock(unit, value.int()),
-        _ => of_point(unit, value.int(), of, call),
+        Time => time_part(unit, value.int()),
+        _ => timestamp_part(unit, value.int(), of, call),
     };
     part.ok_or_else(|| unit::inapplicable(name, of))
 }
 
-fn of_clock(unit: Unit, micros: i64) -> Option<Part> {
-    let (hours, minutes, micros) = clock(micros);
+fn time_part(unit: Unit, micros: i64) -> Option<Part> {
+    let (hours, minutes, micros) = split_time(micros);
     Some(match unit {
         Unit::Microsecond => Part::Whole(micros),
         Unit::Millisecond => Part::Seconds(micros, 3),
@@ -99,7 +99,7 @@ fn of_clock(unit: Unit, micros: i64) -> Option<Part> {
     })
 }
 
-fn of_interval(unit: Unit, interval: Interval) -> Option<Part> {
+fn interval_part(unit: Unit, interval: Interval) -> Option<Part> {
     let months = i64::from(interval.months);
     Some(Part::Whole(match (unit, unit.months()) {
         (Unit::Epoch, _) => return Some(Part::Length(interval)),
@@ -107,11 +107,11 @@ fn of_interval(unit: Unit, interval: Interval) -> Option<Part> {
         (Unit::Month, _) => months % 12,
         (Unit::Quarter, _) => months % 12 / 3 + 1,
         (_, Some(length)) => months / length,
-        _ => return of_clock(unit, interval.micros),
+        _ => return time_part(unit, interval.micros),
     }))
 }
 
-fn of_point(unit: Unit, value: i64, of: Type, call: &Call<'_>) -> Option<Part> {
+fn timestamp_part(unit: Unit, value: i64, of: Type, call: &Call<'_>) -> Option<Part> {
     let is_zone = (Unit::Timezone..=Unit::TimezoneMinute).contains(&unit);
     if of == Date && (is_zone || unit < Unit::Day) {
         return None;
@@ -147,6 +147,6 @@ fn of_point(unit: Unit, value: i64, of: Type, call: &Call<'_>) -> Option<Part> {
         Unit::Timezone => offset()?,
         Unit::TimezoneHour => offset()? / 3600,
         Unit::TimezoneMinute => offset()? / 60 % 60,
-        _ => return of_clock(unit, time),
+        _ => return time_part(unit, time),
     }))
 }

@@ -1,4 +1,4 @@
-//! The fields that `to_date` and `to_timestamp` have read, and the point in time that they mean.
+//! Collects the fields that `to_date` and `to_timestamp` parse, and resolves them to a date and time.
 
 use super::calendar::{self, Civil, HOUR, MINUTE, SECOND, days_from_date};
 use super::pattern::{Field, Key};
@@ -10,7 +10,7 @@ const MAX_FIELD: i64 = 100_000_000;
 
 /// As in PostgreSQL, a field that is zero counts as absent.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct ParsedFields {
     year: i64,
     is_bc: i64,
     month: i64,
@@ -18,7 +18,7 @@ pub(super) struct Found {
     day_of_year: i64,
     week: i64,
     week_of_month: i64,
-    /// From 1 for Sunday.
+    /// 1 is Sunday.
     weekday: i64,
     julian: i64,
     hour: i64,
@@ -34,11 +34,11 @@ pub(super) struct Found {
     /// Whether the date is an ISO week date.
     is_iso: Option<bool>,
     pub(super) zone_sign: Option<i64>,
-    /// From `FF1` to `FF6`.
+    /// The fractional precision that `FF1` to `FF6` request.
     pub(super) precision: Option<i64>,
 }
 
-impl Found {
+impl ParsedFields {
     /// Records a number that was written with `length` characters.
     pub(super) fn set_number(&mut self, field: &Field, value: i64, length: usize) -> Result<()> {
         if field.key == Key::Quarter {
@@ -56,7 +56,7 @@ impl Found {
                 let digits: usize = if field.name == "MS" { 3 } else { 6 };
                 value * 10_i64.pow(digits.saturating_sub(length) as u32)
             }
-            // The year nearest to 2020.
+            // An abbreviated year means the year nearest to 2020.
             Key::Year | Key::IsoYear if field.name.len() < 4 && length < 4 => match value {
                 ..70 | 100..520 => value + 2000,
                 70..100 => value + 1900,
@@ -78,7 +78,7 @@ impl Found {
         self.slot(field, value).map(|slot| *slot = value)
     }
 
-    /// Where a field is kept. Fails if the value conflicts with earlier fields.
+    /// Returns the storage for a field. Fails if the value conflicts with earlier fields.
     fn slot(&mut self, field: &Field, value: i64) -> Result<&mut i64> {
         self.is_twelve_hour |= matches!(field.key, Key::Hour12 | Key::Meridiem);
         let (slot, is_iso) = match field.key {
@@ -132,7 +132,7 @@ impl Found {
     }
 
     fn time(&self) -> Parsed<i64> {
-        let mut hour = or(self.hour, self.second_of_day / 3600);
+        let mut hour = nonzero_or(self.hour, self.second_of_day / 3600);
         if self.is_twelve_hour {
             if !(1..=12).contains(&hour) {
                 return Err(Error::new("22007", format!("hour \"{hour}\" is invalid for the 12-hour clock")).into());
@@ -140,8 +140,8 @@ impl Found {
             hour = hour % 12 + 12 * self.is_pm;
         }
         let (minute, second) = (
-            or(self.minute, self.second_of_day / 60 % 60),
-            or(self.second, self.second_of_day % 60),
+            nonzero_or(self.minute, self.second_of_day / 60 % 60),
+            nonzero_or(self.second, self.second_of_day % 60),
         );
         let micros = self.millis * 1000 + self.micros;
         let limits = [(hour, 24), (minute, 60), (second, 60), (micros, SECOND)];
@@ -180,7 +180,7 @@ impl Found {
         } else {
             self.week_of_month * 7 - 6
         };
-        date = (date.0, or(self.month, date.1), or(day, date.2));
+        date = (date.0, nonzero_or(self.month, date.1), nonzero_or(day, date.2));
         if day_of_year != 0 && (date.1 <= 1 || date.2 <= 1) {
             if date.0 == 0 && self.is_bc == 0 {
                 return Err(Error::new("22007", "cannot calculate day of year without year information").into());
@@ -198,7 +198,7 @@ impl Found {
                 );
             }
         }
-        // Without a year, a day beyond the end of the month counts into the next.
+        // Without a year, a day beyond the end of the month rolls over into the next month.
         let (year, month, day) = date;
         let is_valid = match is_complete || self.year != 0 {
             true => calendar::is_valid_date(year, month, day),
@@ -209,6 +209,6 @@ impl Found {
     }
 }
 
-fn or(field: i64, default: i64) -> i64 {
+fn nonzero_or(field: i64, default: i64) -> i64 {
     if field == 0 { default } else { field }
 }

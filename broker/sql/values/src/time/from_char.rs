@@ -1,8 +1,8 @@
-//! `to_date` and `to_timestamp`: matches text against a template. [`Found`] then decides what the fields mean.
+//! `to_date` and `to_timestamp`: matches text against a template. [`ParsedFields`] then resolves the fields.
 
 use super::calendar::{MONTHS, WEEKDAYS, checked_date};
 use super::convert::round_timestamp;
-use super::found::Found;
+use super::found::ParsedFields;
 use super::pattern::{self, Field, Key, Node, ROMAN_MONTHS};
 use super::tokens::is_space;
 use crate::Type::{Date, Text, TimestampTz};
@@ -18,12 +18,12 @@ fn from_char(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let mut reader = Reader {
         input,
         rest: input,
-        found: Found::default(),
+        fields: ParsedFields::default(),
         skipped: 0,
     };
     reader.read(&pattern::compile(arguments[1].text(), call.session)?)?;
     let (local, offset) = reader
-        .found
+        .fields
         .resolve()
         .map_err(|fault| fault.error(call.returns, input))?;
     let timestamp = match offset {
@@ -31,14 +31,14 @@ fn from_char(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         Some(offset) => local.timestamp(offset)?,
         None => call.session.zone.rules().timestamp(local)?,
     };
-    round_timestamp(timestamp, reader.found.precision.unwrap_or(6)).map(Value::Int)
+    round_timestamp(timestamp, reader.fields.precision.unwrap_or(6)).map(Value::Int)
 }
 
 struct Reader<'a> {
     input: &'a str,
     rest: &'a str,
-    found: Found,
-    /// How many more characters of the input than of the template have been skipped since the last field.
+    fields: ParsedFields,
+    /// The input characters skipped since the last field, minus the template characters skipped.
     skipped: i64,
 }
 
@@ -129,10 +129,10 @@ impl Reader<'_> {
             Key::WeekdayName => self.word(field, &WEEKDAYS.map(shorten))? + 1,
             _ => return self.number_field(field, is_delimited),
         };
-        self.found.set(field, value)
+        self.fields.set(field, value)
     }
 
-    /// The position of the longest word that the input continues with.
+    /// Consumes the longest of `words` that matches the input, and returns its index.
     fn word(&mut self, field: &Field, words: &[&str]) -> Result<i64> {
         let matches = |word: &str| {
             self.rest
@@ -158,16 +158,16 @@ impl Reader<'_> {
             _ => field.name.len(),
         };
         if field.key == Key::ZoneHour {
-            // The sign may have been taken for a separator.
+            // The sign may already have been consumed as a separator.
             let is_after_minus = self.skipped > 0 && self.input[..self.input.len() - self.rest.len()].ends_with('-');
             let unsigned = self.rest.strip_prefix(['+', '-', ' ']);
             let is_negative = unsigned.map_or(is_after_minus, |_| self.rest.starts_with('-'));
-            self.found.zone_sign = Some(if is_negative { -1 } else { 1 });
+            self.fields.zone_sign = Some(if is_negative { -1 } else { 1 });
             self.rest = unsigned.unwrap_or(self.rest);
         }
         let before = self.rest.len();
         let value = self.number(field, width, is_delimited)?;
-        self.found.set_number(field, value, before - self.rest.len())?;
+        self.fields.set_number(field, value, before - self.rest.len())?;
         if field.ordinal.is_some() && !matches!(field.key, Key::ZoneHour | Key::ZoneMinute) {
             self.skip_char();
             self.skip_char();

@@ -98,7 +98,7 @@ fn age(left: i64, right: i64, call: &Call<'_>) -> Result<Value> {
     Interval::checked(signed(months), signed(days), signed(micros.rem_euclid(DAY))).map(Value::from)
 }
 
-/// Spreads `large * factor + small` over the two, so that they have the same sign.
+/// Carries whole multiples of `factor` from `small` into `large`, and gives both the same sign.
 fn carry(large: i128, small: i128, factor: i128) -> (i128, i128) {
     let total = large * factor + small;
     (total / factor, total % factor)

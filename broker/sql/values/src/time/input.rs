@@ -1,4 +1,4 @@
-//! Reads dates, times and timestamps. Each token fills fields that are still empty; which ones depends on those before it.
+//! Parses dates, times and timestamps. Which unset fields a token fills depends on the preceding tokens.
 
 use super::calendar::{self, Civil, DAY, HOUR, MINUTE, SECOND, checked_date, date_from_days, days_from_date};
 use super::interval_input;
@@ -177,7 +177,7 @@ impl Fields {
             Keyword::Infinity => set(&mut self.special, if token.is_negative { i64::MIN } else { i64::MAX }),
             Keyword::Weekday => set(&mut self.weekday, ()),
             Keyword::Month(month) => {
-                // In `31 January`, the number was taken for the month.
+                // In `31 January`, the number was first parsed as the month; move it to the day.
                 if !self.has_month_name && self.day.is_none() {
                     self.day = self.month.take_if(|it| (1..=31).contains(it));
                 }
@@ -222,7 +222,7 @@ impl Fields {
         require(self.zone.is_none(), Fault::Unsupported)
     }
 
-    /// The next field in the order month, day, year; or year, month, day if the first has three digits or more.
+    /// Sets the next date field: month, day, year; or year, month, day if the first number has 3 or more digits.
     fn number(&mut self, digits: &str, has_month_name: bool) -> Parsed<()> {
         let (value, is_long) = (integer(digits)?, digits.len() > 2);
         match (self.year, self.month, self.day) {

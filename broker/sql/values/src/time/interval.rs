@@ -14,16 +14,13 @@ pub(super) static AGGREGATES: &[Aggregate] = &[
 /// An `interval`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Interval {
-    /// Months.
     pub months: i32,
-    /// Days.
     pub days: i32,
-    /// Microseconds.
     pub micros: i64,
 }
 
 impl Interval {
-    /// In microseconds, with 30-day months and 24-hour days. Intervals compare by this.
+    /// The length in microseconds, with 30-day months and 24-hour days. Intervals are compared by this length.
     pub fn length(self) -> i128 {
         (i128::from(self.months) * 30 + i128::from(self.days)) * i128::from(DAY) + i128::from(self.micros)
     }
@@ -85,7 +82,7 @@ impl Interval {
         Interval::checked(months as i128, days as i128, micros.round_ties_even() as i128)
     }
 
-    /// Drops what is smaller than the unit, which is not a week.
+    /// Truncates to a multiple of `unit`, which must not be a week.
     pub(super) fn truncate(self, unit: Unit) -> Self {
         let Interval { months, days, micros } = self;
         let (months, days, micros) = match (unit.months(), unit.micros()) {

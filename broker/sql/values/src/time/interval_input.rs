@@ -8,7 +8,7 @@ use crate::{Error, Result, Type};
 
 const MAX_BYTES: usize = 255;
 
-/// Reads `interval 'input' first [to last]`. The fields are in lower case, and equal if there is one.
+/// Parses `interval 'input' first [to last]`. The field names are in lower case, and equal if there is no `to`.
 pub fn interval_with_fields(input: &str, first: &str, last: &str) -> Result<Interval> {
     use Unit::{Day, Hour, Minute, Month, Second, Year};
     let (first, last) = match (Unit::by_name(first), Unit::by_name(last)) {
@@ -32,8 +32,8 @@ pub(super) fn read(input: &str) -> Parsed<Interval> {
 
 fn read_as(input: &str, last: Unit, prefers_seconds: bool) -> Parsed<Interval> {
     let sum = match input.strip_prefix('P') {
-        Some(rest) => iso(rest)?,
-        None => words(
+        Some(rest) => parse_iso(rest)?,
+        None => parse_tokens(
             &tokens::split(&input.to_ascii_lowercase(), MAX_BYTES)?,
             last,
             prefers_seconds,
@@ -43,7 +43,7 @@ fn read_as(input: &str, last: Unit, prefers_seconds: bool) -> Parsed<Interval> {
 }
 
 /// Reads from the right, so that a number's unit is known before the number.
-fn words(tokens: &[Token<'_>], last: Unit, prefers_seconds: bool) -> Parsed<Sum> {
+fn parse_tokens(tokens: &[Token<'_>], last: Unit, prefers_seconds: bool) -> Parsed<Sum> {
     let bits = |first: Unit, last: Unit| (2 << last as u32) - (1 << first as u32);
     let (mut sum, mut unit, mut seen, mut is_ago) = (Sum::default(), Some(last), 0_u32, false);
     for token in tokens.iter().rev() {
@@ -90,8 +90,8 @@ fn words(tokens: &[Token<'_>], last: Unit, prefers_seconds: bool) -> Parsed<Sum>
     sum.check().map(|()| sum)
 }
 
-/// What follows the `P` of `P1Y2M3DT4H5M6S` or `P0001-02-03T04:05:06`.
-fn iso(text: &str) -> Parsed<Sum> {
+/// Parses an ISO 8601 duration, such as `P1Y2M3DT4H5M6S` or `P0001-02-03T04:05:06`, without its leading `P`.
+fn parse_iso(text: &str) -> Parsed<Sum> {
     use Unit::{Day, Hour, Minute, Month, Second, Week, Year};
     require(!text.is_empty(), Fault::Syntax)?;
     let mut sum = Sum::default();

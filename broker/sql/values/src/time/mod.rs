@@ -41,7 +41,7 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
 ];
 pub(crate) static AGGREGATES: &[Aggregate] = interval::AGGREGATES;
 
-/// PostgreSQL 15 does not notice this overflow, and returns nonsense.
+/// The error for an overflow that PostgreSQL 15 does not detect, and for which it returns a wrong result.
 fn wraparound() -> Error {
     Error::unsupported("date and time arithmetic that overflows")
 }

@@ -1,9 +1,9 @@
-//! The text formats.
+//! Text output of dates, times, timestamps and intervals.
 
 use std::fmt::{self, Write};
 
 use super::Interval;
-use super::calendar::{Civil, SECOND, clock, date_from_days, year_of_era};
+use super::calendar::{Civil, SECOND, date_from_days, split_time, year_of_era};
 use crate::{Result, Session, Type, Value};
 
 pub(crate) fn to_text(of: Type, value: &Value, session: &Session) -> Result<String> {
@@ -18,24 +18,24 @@ pub fn to_iso(of: Type, value: &Value, session: &Session) -> String {
 fn format(of: Type, value: &Value, session: &Session, is_json: bool) -> String {
     let mut out = String::with_capacity(32);
     let written = match (of, value) {
-        (Type::Interval, _) => interval(&mut out, value.interval()),
-        (Type::Time, _) => time(&mut out, value.int()),
+        (Type::Interval, _) => write_interval(&mut out, value.interval()),
+        (Type::Time, _) => write_time(&mut out, value.int()),
         (_, Value::Int(i64::MAX)) => out.write_str("infinity"),
         (_, Value::Int(i64::MIN)) => out.write_str("-infinity"),
-        _ => point(&mut out, of, value.int(), session, is_json),
+        _ => write_timestamp(&mut out, of, value.int(), session, is_json),
     };
     written.expect("writing to a string cannot fail");
     out
 }
 
-fn point(out: &mut String, of: Type, value: i64, session: &Session, is_json: bool) -> fmt::Result {
+fn write_timestamp(out: &mut String, of: Type, value: i64, session: &Session, is_json: bool) -> fmt::Result {
     let offset = (of == Type::TimestampTz).then(|| session.zone.rules().offset_at(value));
     let local = Civil::at(value, offset.unwrap_or(0));
     let (year, month, day) = date_from_days(if of == Type::Date { value } else { local.days });
     write!(out, "{:04}-{month:02}-{day:02}", year_of_era(year))?;
     if of != Type::Date {
         out.push(if is_json { 'T' } else { ' ' });
-        time(out, local.time)?;
+        write_time(out, local.time)?;
     }
     if let Some(offset) = offset {
         let (sign, seconds) = (if offset < 0 { '-' } else { '+' }, offset.abs());
@@ -50,9 +50,9 @@ fn point(out: &mut String, of: Type, value: i64, session: &Session, is_json: boo
     out.write_str(if year > 0 { "" } else { " BC" })
 }
 
-/// Without the sign.
-fn time(out: &mut String, micros: i64) -> fmt::Result {
-    let (hours, minutes, micros) = clock(micros);
+/// Writes the absolute value as `HH:MM:SS` with an optional fraction.
+fn write_time(out: &mut String, micros: i64) -> fmt::Result {
+    let (hours, minutes, micros) = split_time(micros);
     write!(
         out,
         "{:02}:{:02}:{:02}",
@@ -68,7 +68,7 @@ fn time(out: &mut String, micros: i64) -> fmt::Result {
 }
 
 /// A positive field has a sign if it follows a negative one.
-fn interval(out: &mut String, Interval { months, days, micros }: Interval) -> fmt::Result {
+fn write_interval(out: &mut String, Interval { months, days, micros }: Interval) -> fmt::Result {
     let mut plus = "";
     for (count, unit) in [(months / 12, "year"), (months % 12, "mon"), (days, "day")] {
         if count != 0 {
@@ -81,5 +81,5 @@ fn interval(out: &mut String, Interval { months, days, micros }: Interval) -> fm
         return Ok(());
     }
     out.push_str(if micros < 0 { "-" } else { plus });
-    time(out, micros)
+    write_time(out, micros)
 }

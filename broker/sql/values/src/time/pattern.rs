@@ -17,7 +17,7 @@ pub(super) enum Key {
     Hour24,
     Minute,
     Second,
-    /// With this many digits.
+    /// Fractional seconds with this many digits.
     Fraction(u32),
     SecondOfDay,
     Meridiem,
@@ -44,11 +44,11 @@ pub(super) enum Key {
     ZoneHour,
     ZoneMinute,
     Offset,
-    /// `FX`
+    /// `FX`: the input must match the template's spacing exactly.
     Exact,
 }
 
-/// Each is also valid in lower case. A name comes before those that are its prefixes.
+/// The template keywords, also valid in lower case. Each precedes its own prefixes, so that the longest match wins.
 #[rustfmt::skip]
 static KEYS: &[(&str, Key)] = &[
     ("HH24", Key::Hour24), ("HH12", Key::Hour12), ("HH", Key::Hour12), ("MI", Key::Minute),
@@ -78,7 +78,7 @@ pub(super) enum Node {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Field {
     pub(super) key: Key,
-    /// As in [`KEYS`].
+    /// The keyword as it is spelled in [`KEYS`].
     pub(super) name: &'static str,
     pub(super) is_lower_case: bool,
     /// `FM`: no padding.

@@ -20,9 +20,9 @@ struct Source<'a> {
     day: i64,
     day_of_year: i64,
     micros: i64,
-    /// Since 1970. An interval has none.
+    /// Days since 1970, or `None` for an interval.
     days: Option<i64>,
-    /// For a `timestamptz`, with its value.
+    /// The session's zone and the instant, if the value is a `timestamptz`.
     zone: Option<(&'a Zone, i64)>,
 }
 
@@ -79,15 +79,15 @@ impl<'a> Source<'a> {
         match field.key {
             Key::Exact => {}
             Key::Meridiem => {
-                let is_pm = calendar::clock(self.micros).0 % 24 >= 12;
+                let is_pm = calendar::split_time(self.micros).0 % 24 >= 12;
                 out.push_str([["AM", "PM"], ["A.M.", "P.M."]][usize::from(has_dots)][usize::from(is_pm)]);
             }
             Key::Era => {
                 self.days()?;
                 out.push_str([["AD", "BC"], ["A.D.", "B.C."]][usize::from(has_dots)][usize::from(self.year <= 0)]);
             }
-            Key::MonthName => name(self.days().map(|_| MONTHS[self.month as usize - 1])?, field, out),
-            Key::WeekdayName => name(WEEKDAYS[calendar::iso_weekday(self.days()?) as usize % 7], field, out),
+            Key::MonthName => write_name(self.days().map(|_| MONTHS[self.month as usize - 1])?, field, out),
+            Key::WeekdayName => write_name(WEEKDAYS[calendar::iso_weekday(self.days()?) as usize % 7], field, out),
             Key::RomanMonth if (self.year, self.month) == (0, 0) => {}
             Key::RomanMonth => {
                 let is_negative = self.month < 0 || (self.month == 0 && self.year < 0);
@@ -98,18 +98,18 @@ impl<'a> Source<'a> {
                 self.days()?;
                 out.extend(self.zone.map(|(zone, at)| zone.describe(at).0));
             }
-            Key::ZoneMinute => digits(self.days().map(|_| offset().abs() / 60 % 60)?, 2, out),
+            Key::ZoneMinute => write_digits(self.days().map(|_| offset().abs() / 60 % 60)?, 2, out),
             Key::ZoneHour | Key::Offset => {
                 let (offset, is_full) = (self.days().map(|_| offset())?, field.key == Key::Offset);
                 out.push(if offset < 0 { '-' } else { '+' });
-                digits(
+                write_digits(
                     offset.abs() / 3600,
                     if is_full && field.is_compact { 0 } else { 2 },
                     out,
                 );
                 if is_full && offset % 3600 != 0 {
                     out.push(':');
-                    digits(offset.abs() / 60 % 60, 2, out);
+                    write_digits(offset.abs() / 60 % 60, 2, out);
                 }
             }
             Key::Quarter if self.month == 0 => {}
@@ -126,18 +126,18 @@ impl<'a> Source<'a> {
     }
 
     fn write_number(&self, field: &Field, out: &mut String) -> Result<()> {
-        let (hours, minutes, micros) = calendar::clock(self.micros);
+        let (hours, minutes, micros) = calendar::split_time(self.micros);
         let year = if self.days.is_some() {
             year_of_era(self.year)
         } else {
             self.year
         };
-        // PostgreSQL takes an interval for a date here.
+        // For these fields PostgreSQL treats an interval as a date, which Weir rejects.
         let date = || {
             self.days
                 .ok_or_else(|| Error::unsupported(format_args!("{} for an interval", field.name)))
         };
-        // Most fields have room for a minus sign besides their digits.
+        // For most fields, a minus sign does not count toward the width.
         let signed = |value: i64, width: usize| (value, width + usize::from(value < 0));
         let last_digits = |year: i64| match field.name.len() {
             4 => signed(year, 4),
@@ -154,7 +154,7 @@ impl<'a> Source<'a> {
             Key::Year => last_digits(year),
             Key::IsoYear => last_digits(year_of_era(calendar::iso_week(date()?).0)),
             Key::YearWithComma => {
-                digits(year / 1000, 0, out);
+                write_digits(year / 1000, 0, out);
                 out.push(',');
                 (year % 1000, 3)
             }
@@ -178,12 +178,12 @@ impl<'a> Source<'a> {
             key => unreachable!("{key:?} is not written as a plain number"),
         };
         let is_padded = !field.is_compact || matches!(field.key, Key::Fraction(_) | Key::YearWithComma);
-        digits(value, if is_padded { width } else { 0 }, out);
+        write_digits(value, if is_padded { width } else { 0 }, out);
         Ok(())
     }
 }
 
-fn digits(value: i64, width: usize, out: &mut String) {
+fn write_digits(value: i64, width: usize, out: &mut String) {
     write!(out, "{value:0width$}").expect("writing to a string cannot fail");
 }
 
@@ -191,7 +191,7 @@ fn pad(out: &mut String, start: usize, width: usize) {
     out.extend(std::iter::repeat_n(' ', (start + width).saturating_sub(out.len())));
 }
 
-fn name(name: &str, field: &Field, out: &mut String) {
+fn write_name(name: &str, field: &Field, out: &mut String) {
     let (start, is_short) = (out.len(), matches!(field.name, "MON" | "Mon" | "DY" | "Dy"));
     out.push_str(if is_short { &name[..3] } else { name });
     pad(

@@ -24,11 +24,11 @@ pub(super) enum Kind {
 pub(super) struct Token<'a> {
     pub(super) kind: Kind,
     pub(super) is_negative: bool,
-    /// Without the sign.
+    /// The token's text without its sign.
     pub(super) text: &'a str,
 }
 
-/// Why input is rejected.
+/// A date or time parse error, before the input text is attached.
 #[derive(Debug)]
 pub(super) enum Fault {
     Syntax,
@@ -71,15 +71,15 @@ pub(super) fn require(condition: bool, fault: Fault) -> Parsed<()> {
 pub(super) enum Keyword {
     Month(i64),
     Weekday,
-    /// Days from today.
+    /// `yesterday`, `today` or `tomorrow`, as days from today.
     Relative(i64),
     Now,
     Midnight,
     Epoch,
     Infinity,
-    /// The hours that it adds.
+    /// `AM` or `PM`, as the hours to add.
     Meridiem(i64),
-    /// Whether it is BC.
+    /// `AD`, or `BC` if true.
     Era(bool),
     /// The `T` of ISO 8601.
     TimeFollows,
@@ -116,7 +116,7 @@ pub(super) fn is_space(it: char) -> bool {
     matches!(it, ' ' | '\t'..='\r')
 }
 
-/// Splits text in lower case. The tokens, with one byte between them, may have `max_bytes`.
+/// Tokenizes lower-case text. `max_bytes` limits the tokens' total length, counting one byte between them.
 pub(super) fn split(mut rest: &str, max_bytes: usize) -> Parsed<Vec<Token<'_>>> {
     let (mut tokens, mut bytes) = (Vec::new(), 0);
     loop {
@@ -192,7 +192,7 @@ fn scan(text: &str, is_signed: bool) -> Parsed<(Kind, usize)> {
     })
 }
 
-/// The value of the leading digits, which is zero if there are none, and the rest.
+/// Parses the leading digits (0 if there are none), and returns their value and the remaining text.
 pub(super) fn leading_number(text: &str) -> Parsed<(i128, &str)> {
     let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
     match digits {

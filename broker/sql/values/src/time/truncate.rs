@@ -52,7 +52,7 @@ fn truncate(arguments: &[Value], zone: &Rules, call: &Call<'_>) -> Result<Value>
     let (unit, Civil { days, time }) = (unit(arguments[0].text(), call)?, zone.local(value));
     let days = match (unit, unit.micros(), unit.months()) {
         (Unit::Day, ..) => days,
-        // The offset stays, so that the two occurrences of a repeated hour remain apart.
+        // Keep the UTC offset, so that the two occurrences of an hour that daylight saving time repeats stay distinct.
         (_, Some(length), _) => {
             return checked_timestamp(i128::from(value) - i128::from(time % length)).map(Value::Int);
         }

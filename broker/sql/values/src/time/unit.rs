@@ -31,7 +31,7 @@ pub(super) enum Unit {
 }
 
 impl Unit {
-    /// In any case. As in PostgreSQL, only the first ten letters count.
+    /// Looks up a unit case-insensitively. As in PostgreSQL, only the first ten letters are significant.
     pub(super) fn by_name(name: &str) -> Option<Unit> {
         let mut letters = [0; 10];
         let letters = &mut letters[..name.len().min(10)];
@@ -72,12 +72,12 @@ impl Unit {
         })
     }
 
-    /// The length of a day or a shorter unit.
+    /// The unit's length in microseconds, if it is a day or shorter.
     pub(super) fn micros(self) -> Option<i64> {
         [1, 1000, SECOND, MINUTE, HOUR, DAY].get(self as usize).copied()
     }
 
-    /// The length of a month or a longer unit.
+    /// The unit's length in months, if it is a month or longer.
     pub(super) fn months(self) -> Option<i64> {
         let at = (self as usize).checked_sub(Unit::Month as usize)?;
         [1, 3, 12, 120, 1200, 12_000].get(at).copied()

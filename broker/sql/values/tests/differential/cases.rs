@@ -1,4 +1,4 @@
-//! Builds each case twice: as a query for PostgreSQL, and as Weir's answer to it.
+//! Generates test cases, each with a query for PostgreSQL and Weir's result for it.
 
 mod limits;
 mod records;
@@ -56,15 +56,15 @@ fn name(of: Type) -> String {
         .replace("character", "bpchar")
 }
 
-/// An expression's type and text, or NULL.
-fn shown(expression: &str) -> String {
+/// Returns SQL that prints an expression's type and its text or `NULL`.
+fn show_sql(expression: &str) -> String {
     format!(
         "concat(pg_typeof({expression}), ' ', case when num_nulls({expression}) = 1 then 'NULL' else concat({expression}) end)"
     )
 }
 
 impl Generator {
-    /// Cases that the caller builds, from a query and Weir's answer to it.
+    /// Generates cases with `build`, which returns a query and Weir's result for it.
     pub(crate) fn custom(
         &mut self,
         name: &str,
@@ -122,7 +122,7 @@ impl Generator {
                 true => this.rows(group, function, &expression, &call, result),
                 false => this.case(
                     group,
-                    format!("select {}", shown(&expression)),
+                    format!("select {}", show_sql(&expression)),
                     result.and_then(|it| this.show(returns, &it)),
                 ),
             })
@@ -145,7 +145,7 @@ impl Generator {
             [] => vec![("f", call.returns)],
             columns => columns.iter().map(actual).collect(),
         };
-        let shown: Vec<_> = columns.iter().map(|(name, _)| shown(&format!("f.{name}"))).collect();
+        let shown: Vec<_> = columns.iter().map(|(name, _)| show_sql(&format!("f.{name}"))).collect();
         let query = format!(
             "select coalesce(string_agg(concat_ws(', ', {}), '; '), '') from {expression} f",
             shown.join(", ")
@@ -198,7 +198,7 @@ impl Generator {
                 .collect();
             let query = format!(
                 "select {} from (values {}) t where {}",
-                shown(&expression),
+                show_sql(&expression),
                 list.join(", "),
                 kept > 0
             );
@@ -224,7 +224,7 @@ impl Generator {
         })
     }
 
-    /// Input, output, the binary format, comparison, and the casts from one type.
+    /// Generates cases for one type's input, output, binary format, comparison and casts.
     pub(crate) fn conversions(&mut self, of: Type) -> Vec<Case> {
         let targets: Vec<_> = Type::all()
             .filter(|to| is_sampled(*to) && values::coercion(of, *to).is_some())
@@ -236,7 +236,7 @@ impl Generator {
                 let ours = values::from_text(of, &text, &this.session).and_then(|it| this.show(of, &it));
                 Some(this.case(
                     format!("{of} input"),
-                    format!("select {}", shown(&format!("{}::{}", quote(&text), name(of)))),
+                    format!("select {}", show_sql(&format!("{}::{}", quote(&text), name(of)))),
                     ours,
                 ))
             }));
@@ -257,7 +257,7 @@ impl Generator {
                 } else {
                     format!("{}{list}", to.short_name())
                 };
-                let query = format!("select {}", shown(&format!("{text}::{target}")));
+                let query = format!("select {}", show_sql(&format!("{text}::{target}")));
                 Some(this.case(format!("{of} to {to}"), query, ours.and_then(|it| this.show(to, &it))))
             }));
         }
@@ -348,7 +348,7 @@ impl Generator {
         each.unzip()
     }
 
-    /// A valid value or NULL, as SQL and for Weir.
+    /// Returns a random valid value or NULL, both as a SQL literal and as a `Value`.
     fn argument(&mut self, of: Type, mut sample: impl FnMut(&mut StdRng) -> String) -> (String, Value) {
         for _ in 0..if self.random.random_bool(0.04) { 0 } else { 20 } {
             let text = sample(&mut self.random);
@@ -369,7 +369,7 @@ impl Generator {
     }
 
     fn case(&self, group: String, query: String, ours: Result<String>) -> Case {
-        // After Weir's refusal of a huge value, PostgreSQL need not build it.
+        // If Weir rejected the value as too large, do not make PostgreSQL build it.
         let is_huge = ours.as_ref().is_err_and(|it| it.code == "53200");
         Case {
             group,

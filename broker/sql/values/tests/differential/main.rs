@@ -11,24 +11,24 @@ mod time;
 use cases::Generator;
 
 #[test]
-fn functions_and_operators() {
+fn functions_and_operators_match_postgres() {
     let mut generator = Generator::new();
     postgres::compare(values::functions().flat_map(|it| generator.calls(it)).collect());
 }
 
 #[test]
-fn records() {
+fn record_formats_match_postgres() {
     postgres::compare(Generator::new().records());
 }
 
 #[test]
-fn aggregates() {
+fn aggregates_match_postgres() {
     let mut generator = Generator::new();
     postgres::compare(values::aggregates().flat_map(|it| generator.groups(it)).collect());
 }
 
 #[test]
-fn casts_formats_and_order() {
+fn casts_formats_and_ordering_match_postgres() {
     let mut generator = Generator::new();
     postgres::compare(values::Type::all().flat_map(|it| generator.conversions(it)).collect());
 }

@@ -1,4 +1,4 @@
-//! Asks PostgreSQL, and reports the differences.
+//! Runs the cases on PostgreSQL and reports the differences.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use values::Result;
 
-const ASK: &str = "create function pg_temp.ask(zone text, query text) returns json language plpgsql as $$
+const SETUP_SQL: &str = "create function pg_temp.ask(zone text, query text) returns json language plpgsql as $$
     declare answer text;
     begin
         perform set_config('TimeZone', zone, true);
@@ -18,10 +18,10 @@ const ASK: &str = "create function pg_temp.ask(zone text, query text) returns js
     set statement_timeout = '10s';";
 
 pub(crate) struct Case {
-    /// Differences are grouped by this.
+    /// The heading under which a difference is reported.
     pub(crate) group: String,
     pub(crate) zone: &'static str,
-    /// Returns one text.
+    /// A query that returns a single text value.
     pub(crate) query: String,
     pub(crate) ours: Result<String>,
 }
@@ -30,11 +30,12 @@ pub(crate) fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// Fails if Weir answers differently, answers where PostgreSQL fails, or fails without saying that the case is beyond its limits.
+/// Panics if Weir's result differs from PostgreSQL's, or if only one of them fails. Weir may reject a case as
+/// unsupported or too large.
 pub(crate) fn compare(cases: Vec<Case>) {
     let (mut problems, mut refused) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, usize>::new());
     let (mut agreed, mut both_failed) = (0, 0);
-    for (case, theirs) in cases.iter().zip(ask(&cases)) {
+    for (case, theirs) in cases.iter().zip(run_in_postgres(&cases)) {
         match (&case.ours, theirs["answer"].as_str(), theirs["code"].as_str()) {
             (Ok(ours), Some(theirs), _) if ours == theirs => agreed += 1,
             // The signature or cast does not exist.
@@ -69,7 +70,7 @@ pub(crate) fn compare(cases: Vec<Case>) {
     assert!(problems.is_empty(), "\n{report}");
 }
 
-fn ask(cases: &[Case]) -> Vec<serde_json::Value> {
+fn run_in_postgres(cases: &[Case]) -> Vec<serde_json::Value> {
     let server = std::env::var("WEIR_POSTGRES").expect("WEIR_POSTGRES is not set; run `./test sql`");
     let mut psql = Command::new("psql");
     psql.args(["-XqAt", "-v", "ON_ERROR_STOP=1", &server])
@@ -78,7 +79,7 @@ fn ask(cases: &[Case]) -> Vec<serde_json::Value> {
     let mut input = std::io::BufWriter::new(psql.stdin.take().unwrap());
     let output = std::thread::scope(|scope| {
         scope.spawn(move || {
-            writeln!(input, "{ASK}").unwrap();
+            writeln!(input, "{SETUP_SQL}").unwrap();
             for case in cases {
                 writeln!(
                     input,

@@ -1,4 +1,5 @@
-//! What the signatures of dates and times do not reach: the `TimeZone` setting, interval fields, JSON, and matching templates.
+//! Date and time cases that the per-signature tests miss: the `TimeZone` setting, interval fields, JSON, and input that
+//! matches its template.
 
 use rand::rngs::StdRng;
 use values::Type::{Date, Interval, Text, Timestamp, TimestampTz};
@@ -11,14 +12,14 @@ use crate::samples::time::expand;
 type Sample = (String, Result<String>);
 
 #[test]
-fn zones_fields_and_templates() {
+fn time_zones_interval_fields_and_templates_match_postgres() {
     let mut generator = Generator::new();
-    let mut cases = generator.custom("TimeZone", setting);
-    cases.extend(generator.custom("interval", fields));
+    let mut cases = generator.custom("TimeZone", timezone_case);
+    cases.extend(generator.custom("interval", interval_fields_case));
     cases.extend(generator.custom("timestamptz", json));
     cases.extend(generator.custom("to_timestamp", round_trip));
-    cases.extend(generator.custom("timestamptz", relative));
-    cases.extend(generator.custom("timezone", transition));
+    cases.extend(generator.custom("timestamptz", relative_date_case));
+    cases.extend(generator.custom("timezone", dst_transition_case));
     postgres::compare(cases);
 }
 
@@ -36,7 +37,7 @@ fn call(name: &str, types: &[Type], arguments: &[Value], session: &Session) -> R
     )
 }
 
-fn setting(random: &mut StdRng, session: &Session) -> Sample {
+fn timezone_case(random: &mut StdRng, session: &Session) -> Sample {
     let names =
         "<name>|<name>|<offset>|<0..12>|-<0..12>.5|GMT+<00..12>:<00..59>|200|CET-1CEST,M3.5.0,M10.5.0/3|EST5EDT|";
     let (name, at) = (expand(names, random), expand("<1970..2024>-<01..12>-15 12:00Z", random));
@@ -56,7 +57,7 @@ fn setting(random: &mut StdRng, session: &Session) -> Sample {
     )
 }
 
-fn fields(random: &mut StdRng, session: &Session) -> Sample {
+fn interval_fields_case(random: &mut StdRng, session: &Session) -> Sample {
     let ranges = "year|month|day|hour|minute|second|year to month|day to hour|day to minute|day to second|\
         hour to minute|hour to second|minute to second";
     let (text, range) = (
@@ -94,8 +95,8 @@ fn round_trip(random: &mut StdRng, session: &Session) -> Sample {
     (query, ours.and_then(|it| to_text(TimestampTz, &it, session)))
 }
 
-/// The clocks differ, so this compares the distance from today.
-fn relative(random: &mut StdRng, session: &Session) -> Sample {
+/// Weir's test clock differs from PostgreSQL's, so compare the distance from today.
+fn relative_date_case(random: &mut StdRng, session: &Session) -> Sample {
     let text = expand(
         "now|today|Tomorrow|yesterday <clock>|<clock> tomorrow|today today|now <clock>",
         random,
@@ -106,7 +107,7 @@ fn relative(random: &mut StdRng, session: &Session) -> Sample {
 }
 
 /// Skipped and repeated local times, reached by input, by arithmetic and by truncation.
-fn transition(random: &mut StdRng, session: &Session) -> Sample {
+fn dst_transition_case(random: &mut StdRng, session: &Session) -> Sample {
     let hours = "Europe/Berlin 2024-03-31 02|Europe/Berlin 2024-10-27 02|America/New_York 2024-03-10 02|\
         America/New_York 2024-11-03 01|Australia/Lord_Howe 2024-04-07 01|Australia/Lord_Howe 2024-10-06 02|\
         America/Sao_Paulo 2018-11-04 00|America/Sao_Paulo 2018-02-17 23|Europe/Berlin 12024-10-27 02";

@@ -2,16 +2,16 @@
 
 use crate::text::characters::{lower, upper};
 
-/// No character from here on has a case.
-const CASELESS: u32 = 0x1f000;
+/// No character at or above this code point has case.
+const FIRST_CASELESS: u32 = 0x1f000;
 
 #[derive(Clone, Default)]
 pub(super) struct Class {
     pub(super) is_negated: bool,
-    /// The members below 128, one bit each.
+    /// A bitmap of the listed ASCII characters.
     ascii: u128,
     ranges: Vec<(u32, u32)>,
-    /// A character is a member if a test has the result beside it.
+    /// Predicates with their expected results. A character is listed if any predicate returns the expected result.
     tests: Vec<(Test, bool)>,
 }
 
@@ -29,7 +29,7 @@ impl Class {
         is_listed != self.is_negated
     }
 
-    /// The members below 128, one bit each.
+    /// Returns a bitmap of the matching ASCII characters.
     pub(super) fn ascii(&self) -> u128 {
         if self.is_negated { !self.ascii } else { self.ascii }
     }
@@ -39,12 +39,12 @@ impl Class {
         self.ranges.len() / 8 + self.tests.len()
     }
 
-    /// Returns the cost, in steps.
+    /// Adds an inclusive range of code points. Returns the work done, in budget steps.
     pub(super) fn add_range(&mut self, first: u32, last: u32, ignores_case: bool) -> usize {
         (first..=last.min(127)).for_each(|code| self.ascii |= 1 << code);
         self.ranges.extend((last > 127).then_some((first, last)));
         let cased = first..if ignores_case {
-            last.saturating_add(1).min(CASELESS)
+            last.saturating_add(1).min(FIRST_CASELESS)
         } else {
             0
         };

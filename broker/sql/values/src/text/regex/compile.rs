@@ -1,4 +1,4 @@
-//! Compiles a tree into an automaton, and into the parts among which a match is divided to find its groups.
+//! Compiles a syntax tree into an NFA, and into the subexpression tree that extracts capture groups from a match.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -8,49 +8,49 @@ use super::parse::{Boundary, Node, Quantifier};
 use super::too_complex;
 use crate::Result;
 
-/// The most nodes after repetitions are written out.
+/// The maximum number of nodes after counted repetitions are expanded.
 const MAX_NODES: usize = 20_000;
 
-/// A state of the automaton. Unless it says otherwise, the next one follows.
+/// An NFA state. Unless it jumps, matching continues with the next state.
 pub(super) enum State {
     Class(Rc<Class>),
     Boundary(Boundary),
-    /// The states up to `end` are the expression to look for.
+    /// A lookahead or lookbehind, whose body is the states up to `end`.
     Look {
         is_ahead: bool,
         is_negated: bool,
         end: usize,
     },
-    /// Continues both with the next state and with this one.
+    /// Continues with both the next state and the target state.
     Fork(usize),
     Jump(usize),
 }
 
-/// A part of the expression. It has matched when the automaton reaches the end of its states.
-pub(super) struct Part {
+/// A subexpression. It has matched when the NFA reaches the end of `states`.
+pub(super) struct Subexpr {
     pub(super) states: Range<usize>,
-    /// Whether it takes the longest text that it can, or the shortest. Its first quantifier decides.
+    /// Whether the subexpression prefers the longest or the shortest match, as set by its first quantifier.
     pub(super) is_greedy: Option<bool>,
-    /// It contains both greedy and non-greedy quantifiers.
+    /// Whether the subexpression contains both greedy and non-greedy quantifiers.
     is_mixed: bool,
     pub(super) shape: Shape,
 }
 
 pub(super) enum Shape {
-    /// It has no groups.
+    /// Contains no capture groups.
     Plain,
-    Group(usize, Box<Part>),
-    Sequence(Vec<Part>),
-    Choice(Vec<Part>),
-    /// From zero to this many times.
-    Repeat(Box<Part>, Option<u32>),
+    Group(usize, Box<Subexpr>),
+    Sequence(Vec<Subexpr>),
+    Choice(Vec<Subexpr>),
+    /// Zero or more repetitions, with an optional maximum.
+    Repeat(Box<Subexpr>, Option<u32>),
 }
 
 pub(super) struct Program {
     pub(super) states: Vec<State>,
-    pub(super) root: Part,
+    pub(super) root: Subexpr,
     pub(super) groups: usize,
-    /// The ASCII characters at which a match can start, one bit each.
+    /// A bitmap of the ASCII characters at which a match can start.
     pub(super) first: u128,
 }
 
@@ -85,24 +85,24 @@ impl Program {
     }
 }
 
-impl Part {
+impl Subexpr {
     fn has_groups(&self) -> bool {
         !matches!(self.shape, Shape::Plain)
     }
 
-    /// Takes in the preference of something that it contains, after those that it has taken in before.
-    fn absorb(&mut self, inner: &Part) {
+    /// Merges a child's greediness into this subexpression. The first child with a preference wins.
+    fn merge_greediness(&mut self, inner: &Subexpr) {
         self.is_mixed |= self.conflicts_with(inner);
         self.is_greedy = self.is_greedy.or(inner.is_greedy);
     }
 
-    fn conflicts_with(&self, other: &Part) -> bool {
+    fn conflicts_with(&self, other: &Subexpr) -> bool {
         other.is_mixed || self.is_greedy.zip(other.is_greedy).is_some_and(|(one, two)| one != two)
     }
 }
 
 impl Compiler {
-    fn compile(&mut self, node: &Node) -> Result<Part> {
+    fn compile(&mut self, node: &Node) -> Result<Subexpr> {
         self.nodes += 1;
         if self.nodes > MAX_NODES {
             return Err(too_complex());
@@ -126,7 +126,7 @@ impl Compiler {
             }
             Node::Group(number, ref inner) => {
                 let inner = self.compile(inner)?;
-                part.absorb(&inner);
+                part.merge_greediness(&inner);
                 part.shape = Shape::Group(number, Box::new(inner));
             }
             Node::Sequence(ref nodes) => self.sequence(nodes, &mut part)?,
@@ -138,34 +138,34 @@ impl Compiler {
         Ok(part)
     }
 
-    /// Neighbours without groups that agree in their preference form one part.
-    fn sequence(&mut self, nodes: &[Node], whole: &mut Part) -> Result<()> {
+    /// Merges adjacent nodes into one subexpression if they have no groups and agree on greediness.
+    fn sequence(&mut self, nodes: &[Node], whole: &mut Subexpr) -> Result<()> {
         let (mut parts, mut run) = (Vec::new(), self.begin());
         for node in nodes {
             let part = self.compile(node)?;
-            whole.absorb(&part);
+            whole.merge_greediness(&part);
             if part.has_groups() || run.conflicts_with(&part) {
                 parts.extend([std::mem::replace(&mut run, self.begin()), part]);
             } else {
-                run.absorb(&part);
+                run.merge_greediness(&part);
                 run.states.end = part.states.end;
             }
         }
         parts.push(run);
         parts.retain(|it| it.has_groups() || !it.states.is_empty());
-        if parts.iter().any(Part::has_groups) {
+        if parts.iter().any(Subexpr::has_groups) {
             whole.shape = Shape::Sequence(parts);
         }
         Ok(())
     }
 
-    fn choice(&mut self, nodes: &[Node], whole: &mut Part) -> Result<()> {
+    fn choice(&mut self, nodes: &[Node], whole: &mut Subexpr) -> Result<()> {
         let (mut parts, mut exits) = (Vec::new(), Vec::new());
         whole.is_greedy = Some(true);
         for (at, node) in nodes.iter().enumerate() {
             let fork = (at + 1 < nodes.len()).then(|| self.reserve());
             parts.push(self.compile(node)?);
-            whole.absorb(&parts[at]);
+            whole.merge_greediness(&parts[at]);
             if let Some(fork) = fork {
                 exits.push(self.reserve());
                 self.states[fork] = State::Fork(self.states.len());
@@ -174,14 +174,14 @@ impl Compiler {
         for exit in exits {
             self.states[exit] = State::Jump(self.states.len());
         }
-        if parts.iter().any(Part::has_groups) {
+        if parts.iter().any(Subexpr::has_groups) {
             whole.shape = Shape::Choice(parts);
         }
         Ok(())
     }
 
-    /// If at least one repetition is required, the last one is a part of its own, and sets the groups.
-    fn repeat(&mut self, node: &Node, quantifier: Quantifier, whole: &mut Part) -> Result<()> {
+    /// If a repetition is required, the last one becomes a separate subexpression, which sets the capture groups.
+    fn repeat(&mut self, node: &Node, quantifier: Quantifier, whole: &mut Subexpr) -> Result<()> {
         let (Quantifier { min, max, is_greedy }, mut leading) = (quantifier, self.begin());
         for _ in 1..min {
             self.compile(node)?;
@@ -203,7 +203,7 @@ impl Compiler {
             _ => self.compile(node)?,
         };
         whole.is_greedy = is_greedy;
-        whole.absorb(&last);
+        whole.merge_greediness(&last);
         leading.is_greedy = whole.is_greedy;
         whole.shape = match min {
             _ if !last.has_groups() => Shape::Plain,
@@ -213,8 +213,8 @@ impl Compiler {
         Ok(())
     }
 
-    fn begin(&self) -> Part {
-        Part {
+    fn begin(&self) -> Subexpr {
+        Subexpr {
             states: self.states.len()..self.states.len(),
             is_greedy: None,
             is_mixed: false,

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::search::{Groups, Search};
-use super::{Pattern, compiled, rust};
+use super::{Pattern, compile_cached, rust};
 use crate::Type::{Array, Bool, Bpchar, Int4, Name, Text};
 use crate::text::{collect, length, like, prefix};
 use crate::{Call, Error, Function, Result, Type, Value};
@@ -36,7 +36,7 @@ pub(in crate::text) const FUNCTIONS: &[Function] = functions![
     "regexp_replace" [Text] [Text, Text] [Text, Int4] [Text, Int4, Int4] [Text, Int4, Int4, Text] -> Text, replace;
     "regexp_split_to_array" [] [Text] -> Array(&Text), split;
     "substring" [] -> Text, |a, call| substring(a[0].text(), a[1].text(), call);
-    "substring" [Text] -> Text, |a, call| substring(a[0].text(), &like::similar(a[1].text(), a[2].text())?, call);
+    "substring" [Text] -> Text, |a, call| substring(a[0].text(), &like::similar_to_regex(a[1].text(), a[2].text())?, call);
 ];
 
 enum Engine<'a> {
@@ -77,7 +77,7 @@ impl Matches<'_> {
     }
 }
 
-/// `start` counts characters, from 1.
+/// Passes the matches from `start`, a 1-based character position, to `consume`.
 fn with_matches<T>(
     call: &Call<'_>,
     [text, pattern]: [&str; 2],
@@ -85,7 +85,7 @@ fn with_matches<T>(
     start: i64,
     consume: impl FnOnce(Matches<'_>) -> Result<T>,
 ) -> Result<T> {
-    let (pattern, skipped) = (compiled(pattern, flags, call.session)?, prefix(text, start - 1));
+    let (pattern, skipped) = (compile_cached(pattern, flags, call.session)?, prefix(text, start - 1));
     let from = (length(skipped) == start - 1).then_some(skipped.len());
     let engine = match &*pattern {
         Pattern::Postgres(program) => Engine::Postgres(Search::new(program, text, call.session)),
@@ -94,12 +94,12 @@ fn with_matches<T>(
     consume(Matches { engine, text, from })
 }
 
-/// The flags without `g`, and whether they had it.
+/// Removes `g` from the flags, and returns whether it was present.
 fn split_global(flags: &str) -> (String, bool) {
     (flags.replace('g', ""), flags.contains('g'))
 }
 
-fn subject(a: &[Value]) -> [&str; 2] {
+fn text_and_pattern(a: &[Value]) -> [&str; 2] {
     [a[0].text(), a[1].text()]
 }
 
@@ -107,7 +107,7 @@ fn flags(a: &[Value], at: usize) -> &str {
     a.get(at).map_or("", Value::text)
 }
 
-/// An optional argument, whose default is its minimum.
+/// Reads an optional integer argument, which defaults to `min` and must not be less.
 fn parameter(a: &[Value], at: usize, name: &str, min: i64) -> Result<i64> {
     match a.get(at).map_or(min, Value::int) {
         value if value < min => Err(Error::invalid(format!(
@@ -119,7 +119,7 @@ fn parameter(a: &[Value], at: usize, name: &str, min: i64) -> Result<i64> {
 
 /// `name` has the collation `C`, in which cases and classes cover only ASCII.
 fn operator(a: &[Value], of: Type, flags: &str, call: &Call<'_>) -> Result<bool> {
-    let [text, pattern] = subject(a);
+    let [text, pattern] = text_and_pattern(a);
     let uses_locale = || !flags.is_empty() || ["\\", "[:", "(?"].iter().any(|it| pattern.contains(it));
     if of == Name && !(text.is_ascii() && pattern.is_ascii()) && uses_locale() {
         return Err(Error::unsupported(
@@ -130,7 +130,7 @@ fn operator(a: &[Value], of: Type, flags: &str, call: &Call<'_>) -> Result<bool>
 }
 
 fn is_match(a: &[Value], flags: &str, call: &Call<'_>) -> Result<bool> {
-    with_matches(call, subject(a), flags, 1, |all| match all.engine {
+    with_matches(call, text_and_pattern(a), flags, 1, |all| match all.engine {
         Engine::Postgres(mut search) => search.is_match(),
         Engine::Rust(mut search) => Ok(search.find(0)?.is_some()),
     })
@@ -138,29 +138,31 @@ fn is_match(a: &[Value], flags: &str, call: &Call<'_>) -> Result<bool> {
 
 fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (start, options) = (parameter(a, 2, "start", 1)?, flags(a, 3));
-    let count = with_matches(call, subject(a), options, start, |all| {
+    let count = with_matches(call, text_and_pattern(a), options, start, |all| {
         all.map(|it| it.map(|_| 1)).sum()
     });
     count.map(Value::Int)
 }
 
 /// The groups, or the whole match if the pattern has none.
-fn texts(text: &str, groups: &Groups, call: &Call<'_>) -> Result<Value> {
+fn group_texts(text: &str, groups: &Groups, call: &Call<'_>) -> Result<Value> {
     let groups = groups[usize::from(groups.len() > 1)..].iter().cloned();
     collect(groups.map(|it| Ok(it.map(|span| &text[span]).into())), call)
 }
 
 fn regexp_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let options = flags(a, 2);
-    let groups = with_matches(call, subject(a), options, 1, |mut all| all.next_groups().transpose())?;
-    groups.map_or(Ok(Value::Null), |it| texts(a[0].text(), &it, call))
+    let groups = with_matches(call, text_and_pattern(a), options, 1, |mut all| {
+        all.next_groups().transpose()
+    })?;
+    groups.map_or(Ok(Value::Null), |it| group_texts(a[0].text(), &it, call))
 }
 
 fn regexp_matches(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (options, is_global) = split_global(flags(a, 2));
-    with_matches(call, subject(a), &options, 1, |mut all| {
+    with_matches(call, text_and_pattern(a), &options, 1, |mut all| {
         let rows = std::iter::from_fn(|| all.next_groups()).take(if is_global { usize::MAX } else { 1 });
-        collect(rows.map(|groups| texts(a[0].text(), &groups?, call)), call)
+        collect(rows.map(|groups| group_texts(a[0].text(), &groups?, call)), call)
     })
 }
 
@@ -170,11 +172,11 @@ fn substring(text: &str, pattern: &str, call: &Call<'_>) -> Result<Value> {
     Ok(span.map(|span| &text[span]).into())
 }
 
-/// A group of the nth match. The group's number follows the flags.
+/// Returns the span of a capture group in the nth match. The group number is the argument after the flags.
 fn locate(a: &[Value], flags_at: usize, call: &Call<'_>) -> Result<Option<Range<usize>>> {
     let (start, nth) = (parameter(a, 2, "start", 1)?, parameter(a, 3, "n", 1)?);
     let group = parameter(a, flags_at + 1, "subexpr", 0)? as usize;
-    with_matches(call, subject(a), flags(a, flags_at), start, |mut all| {
+    with_matches(call, text_and_pattern(a), flags(a, flags_at), start, |mut all| {
         all.by_ref().take(nth as usize - 1).try_for_each(|it| it.map(drop))?;
         // Without groups, group 1 is the whole match.
         let pick = |it: Groups| it.get(if (it.len(), group) == (1, 1) { 0 } else { group })?.clone();
@@ -201,7 +203,7 @@ fn instr(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 /// An empty match does not split at either end of the text, or directly after another match.
 fn split(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    with_matches(call, subject(a), flags(a, 2), 1, |all| {
+    with_matches(call, text_and_pattern(a), flags(a, 2), 1, |all| {
         let (text, mut from, mut previous_end) = (a[0].text(), 0, 0);
         let splits = all.filter(|found| {
             (found.as_ref()).map_or(true, |it| {
@@ -220,13 +222,13 @@ fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let has_start = call.types.get(3) == Some(&Int4);
     let (options, is_global) = split_global(flags(a, if has_start { 5 } else { 3 }));
     let start = if has_start { parameter(a, 3, "start", 1)? } else { 1 };
-    // 0 means all.
+    // 0 replaces all matches.
     let nth = if a.len() > 4 {
         parameter(a, 4, "n", 0)?
     } else {
         (!is_global).into()
     } as usize;
-    with_matches(call, subject(a), &options, start, |mut all| {
+    with_matches(call, text_and_pattern(a), &options, start, |mut all| {
         let (text, template, mut out, mut from) = (a[0].text(), a[2].text(), String::new(), 0);
         all.by_ref()
             .take(nth.saturating_sub(1))

@@ -23,7 +23,7 @@ pub(super) use functions::FUNCTIONS;
 use crate::{Error, Result, Session};
 
 const MAX_PATTERN_BYTES: usize = 32 << 10;
-/// The compiled patterns that each thread keeps.
+/// The number of compiled patterns that each thread caches.
 const MAX_CACHED: usize = 16;
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -81,7 +81,7 @@ enum Pattern {
     Rust(NFA),
 }
 
-fn compiled(pattern: &str, flags: &str, session: &Session) -> Result<Rc<Pattern>> {
+fn compile_cached(pattern: &str, flags: &str, session: &Session) -> Result<Rc<Pattern>> {
     thread_local!(static CACHE: RefCell<VecDeque<(String, String, Rc<Pattern>)>> = RefCell::default());
     CACHE.with_borrow_mut(|cache| {
         if let Some((.., compiled)) = cache.iter().find(|it| it.0 == pattern && it.1 == flags) {

@@ -25,14 +25,14 @@ pub(super) enum Node {
     Repeat(Box<Node>, Quantifier),
 }
 
-/// Whether a position is acceptable, from the characters before and after it.
+/// A zero-width assertion on the characters before and after a position.
 pub(super) type Boundary = fn(Option<char>, Option<char>) -> bool;
 
 #[derive(Clone, Copy)]
 pub(super) struct Quantifier {
     pub(super) min: u32,
     pub(super) max: Option<u32>,
-    /// `{n}` has no preference of its own.
+    /// `None` for `{n}`, which is neither greedy nor non-greedy.
     pub(super) is_greedy: Option<bool>,
 }
 
@@ -57,7 +57,7 @@ struct Parser<'a> {
     budget: Budget<'a>,
 }
 
-/// The tree, and the number of capturing groups.
+/// Returns the syntax tree and the number of capture groups.
 pub(super) fn parse(pattern: &str, options: Options, session: &Session) -> Result<(Node, usize)> {
     let mut parser = Parser {
         rest: pattern,

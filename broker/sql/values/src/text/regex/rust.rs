@@ -1,6 +1,6 @@
 //! Patterns that only Rust's syntax allows, such as `\p{L}`. They follow Rust's rules: the first alternative that matches wins.
 //!
-//! The library compiles them. Its searches cannot be canceled, so the automaton runs here, in all of its states at once.
+//! `regex-automata` compiles them. Its searches cannot be canceled, so this module simulates the NFA itself.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use crate::text::Budget;
 use crate::{Result, Session};
 
 const MAX_AUTOMATON_BYTES: usize = 10 << 20;
-/// Each thread of a search has the positions of all groups.
+/// Limited because each NFA thread stores the positions of all groups.
 const MAX_GROUPS: usize = 100;
 
 pub(super) fn compile(pattern: &str, flags: &str) -> Option<NFA> {
@@ -33,7 +33,7 @@ pub(super) struct Search<'a> {
     /// For each state, the last step that has reached it.
     seen: Vec<usize>,
     step: usize,
-    /// Of the last match.
+    /// The capture groups of the last match.
     pub(super) groups: Groups,
     pub(super) budget: Budget<'a>,
 }
@@ -61,7 +61,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Threads are ordered by priority, so a match ends those after it.
+    /// Simulates the NFA. Threads are ordered by priority, so a match discards all later threads.
     fn run(&mut self, from: usize) -> Result<Groups> {
         let (automaton, bytes) = (self.automaton, self.text.as_bytes());
         let unset = Rc::new(vec![None; automaton.group_info().slot_len()]);

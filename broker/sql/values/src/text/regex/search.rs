@@ -1,13 +1,13 @@
-//! Runs an automaton on a text, in all of its states at once. Positions are byte offsets.
+//! Simulates an NFA on a text. Positions are byte offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::compile::{Part, Program, Shape, State};
+use super::compile::{Program, Shape, State, Subexpr};
 use crate::text::Budget;
 use crate::{Result, Session};
 
-/// The whole match, and then each group that took part in it.
+/// The span of the whole match, then of each capture group; `None` if the group did not participate.
 pub(super) type Groups = Vec<Option<Range<usize>>>;
 
 pub(super) struct Search<'a> {
@@ -16,8 +16,8 @@ pub(super) struct Search<'a> {
     /// For each state, the last step that has reached it.
     seen: Vec<usize>,
     step: usize,
-    /// For each lookbehind that was needed, all positions at which it matches.
-    behind: BTreeMap<usize, Vec<usize>>,
+    /// For each lookbehind evaluated so far, all positions at which it matches.
+    lookbehinds: BTreeMap<usize, Vec<usize>>,
     pub(super) budget: Budget<'a>,
 }
 
@@ -28,16 +28,16 @@ impl<'a> Search<'a> {
             text,
             seen: vec![0; program.states.len()],
             step: 0,
-            behind: BTreeMap::new(),
+            lookbehinds: BTreeMap::new(),
             budget: Budget::new(text.len(), session),
         }
     }
 
     pub(super) fn is_match(&mut self) -> Result<bool> {
-        self.reaches(&self.program.root.states, 0, false)
+        self.has_match(&self.program.root.states, 0, false)
     }
 
-    /// The match that starts first at or after a position: the longest there, or the shortest if the expression is not greedy.
+    /// Finds the leftmost match at or after `from`: the longest, or the shortest if the expression is non-greedy.
     pub(super) fn find(&mut self, from: usize) -> Result<Option<Range<usize>>> {
         let (root, mut best) = (&self.program.root, None);
         self.run(&root.states, from..self.text.len(), false, |found| {
@@ -49,30 +49,30 @@ impl<'a> Search<'a> {
     pub(super) fn groups(&mut self, found: Range<usize>) -> Result<Groups> {
         let mut groups = vec![None; self.program.groups + 1];
         groups[0] = Some(found.clone());
-        self.divide(&self.program.root, found, &mut groups)?;
+        self.assign_groups(&self.program.root, found, &mut groups)?;
         Ok(groups)
     }
 
-    /// Sets the groups in a part that matches exactly this span. Earlier parts choose their text first.
-    fn divide(&mut self, part: &Part, mut span: Range<usize>, groups: &mut Groups) -> Result<()> {
+    /// Assigns the capture groups of a subexpression that matches exactly `span`. Earlier subexpressions take priority.
+    fn assign_groups(&mut self, part: &Subexpr, mut span: Range<usize>, groups: &mut Groups) -> Result<()> {
         match &part.shape {
             Shape::Plain => {}
             Shape::Group(number, inner) => {
                 groups[*number] = Some(span.clone());
-                self.divide(inner, span, groups)?;
+                self.assign_groups(inner, span, groups)?;
             }
             Shape::Choice(branches) => {
                 for branch in branches {
-                    if self.fits(&branch.states, span.clone())? {
-                        return self.divide(branch, span, groups);
+                    if self.matches_exactly(&branch.states, span.clone())? {
+                        return self.assign_groups(branch, span, groups);
                     }
                 }
             }
             Shape::Sequence(parts) => {
                 for next in parts {
-                    for end in self.ends(next, span.clone())? {
-                        if self.fits(&(next.states.end..part.states.end), end..span.end)? {
-                            self.divide(next, span.start..end, groups)?;
+                    for end in self.match_ends(next, span.clone())? {
+                        if self.matches_exactly(&(next.states.end..part.states.end), end..span.end)? {
+                            self.assign_groups(next, span.start..end, groups)?;
                             span.start = end;
                             break;
                         }
@@ -81,32 +81,34 @@ impl<'a> Search<'a> {
             }
             Shape::Repeat(inner, max) => {
                 if let Some(last) = self.last_repetition(inner, max.map_or(usize::MAX, |it| it as usize), span)? {
-                    self.divide(inner, last, groups)?;
+                    self.assign_groups(inner, last, groups)?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Cuts a span into at most `max` matches that are not empty. Only an empty span can have an empty one.
-    fn last_repetition(&mut self, part: &Part, max: usize, span: Range<usize>) -> Result<Option<Range<usize>>> {
+    /// Splits `span` into at most `max` matches and returns the last. Only an empty span may have an empty match.
+    fn last_repetition(&mut self, part: &Subexpr, max: usize, span: Range<usize>) -> Result<Option<Range<usize>>> {
         if span.is_empty() {
-            return Ok((part.is_greedy != Some(false) && self.fits(&part.states, span.clone())?).then_some(span));
+            return Ok(
+                (part.is_greedy != Some(false) && self.matches_exactly(&part.states, span.clone())?).then_some(span),
+            );
         }
-        let mut cuts = vec![(span.start, self.ends(part, span.clone())?.into_iter())];
+        let mut cuts = vec![(span.start, self.match_ends(part, span.clone())?.into_iter())];
         while let (count, Some((start, ends))) = (cuts.len(), cuts.last_mut()) {
             match ends.next() {
                 None => drop(cuts.pop()),
                 Some(end) if end == span.end => return Ok(Some(*start..end)),
                 Some(end) if end == *start || count == max => {}
-                Some(end) => cuts.push((end, self.ends(part, end..span.end)?.into_iter())),
+                Some(end) => cuts.push((end, self.match_ends(part, end..span.end)?.into_iter())),
             }
         }
         Ok(None)
     }
 
-    /// Where the matches of a part from the start of the span end, the preferred one first.
-    fn ends(&mut self, part: &Part, span: Range<usize>) -> Result<Vec<usize>> {
+    /// Returns the possible end positions of a match that starts at `span.start`, in order of preference.
+    fn match_ends(&mut self, part: &Subexpr, span: Range<usize>) -> Result<Vec<usize>> {
         let mut ends = self.all_ends(&part.states, span, true)?;
         if part.is_greedy != Some(false) {
             ends.reverse();
@@ -114,7 +116,7 @@ impl<'a> Search<'a> {
         Ok(ends)
     }
 
-    fn fits(&mut self, states: &Range<usize>, span: Range<usize>) -> Result<bool> {
+    fn matches_exactly(&mut self, states: &Range<usize>, span: Range<usize>) -> Result<bool> {
         Ok(self.all_ends(states, span.clone(), true)?.last() == Some(&span.end))
     }
 
@@ -124,12 +126,12 @@ impl<'a> Search<'a> {
             ends.extend(Some(found.end).filter(|end| ends.last() != Some(end)));
             usize::MAX
         })?;
-        // Ends are kept while other runs go on, so the budget bounds their memory too.
+        // Callers keep these positions during nested searches, so charge their memory to the budget too.
         self.budget.spend(8 * ends.len())?;
         Ok(ends)
     }
 
-    fn reaches(&mut self, states: &Range<usize>, from: usize, is_anchored: bool) -> Result<bool> {
+    fn has_match(&mut self, states: &Range<usize>, from: usize, is_anchored: bool) -> Result<bool> {
         let mut is_found = false;
         self.run(states, from..self.text.len(), is_anchored, |_| {
             is_found = true;
@@ -140,7 +142,7 @@ impl<'a> Search<'a> {
 
     /// Reports matches in the order of their ends. `report` returns the position before which further matches must start.
     ///
-    /// A thread is a state and the start of its match. Threads are ordered by start, so the earliest takes each state.
+    /// An NFA thread is a state and a match start. Threads are ordered by start, so the leftmost wins each state.
     fn run(
         &mut self,
         states: &Range<usize>,
@@ -153,8 +155,8 @@ impl<'a> Search<'a> {
         let (mut threads, mut advanced, mut pending) = (Vec::new(), Vec::new(), Vec::new());
         loop {
             if threads.is_empty() && !is_anchored && *states == program.root.states {
-                let is_hopeless = |byte: &&u8| byte.is_ascii() && (program.first >> **byte) & 1 == 0;
-                at += text.as_bytes()[at..].iter().take_while(is_hopeless).count();
+                let cannot_start = |byte: &&u8| byte.is_ascii() && (program.first >> **byte) & 1 == 0;
+                at += text.as_bytes()[at..].iter().take_while(cannot_start).count();
             }
             threads.push((states.start, at));
             self.step += 1;
@@ -179,7 +181,8 @@ impl<'a> Search<'a> {
                             is_negated,
                             end,
                         }) => {
-                            pending.extend((self.look(state + 1..end, at, is_ahead)? != is_negated).then_some(end));
+                            pending
+                                .extend((self.lookaround(state + 1..end, at, is_ahead)? != is_negated).then_some(end));
                         }
                         Some(State::Fork(other)) => pending.extend([state + 1, *other]),
                         Some(State::Jump(target)) => pending.push(*target),
@@ -196,13 +199,13 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn look(&mut self, states: Range<usize>, at: usize, is_ahead: bool) -> Result<bool> {
+    fn lookaround(&mut self, states: Range<usize>, at: usize, is_ahead: bool) -> Result<bool> {
         if is_ahead {
-            return self.reaches(&states, at, true);
-        } else if !self.behind.contains_key(&states.start) {
+            return self.has_match(&states, at, true);
+        } else if !self.lookbehinds.contains_key(&states.start) {
             let ends = self.all_ends(&states, 0..self.text.len(), false)?;
-            self.behind.insert(states.start, ends);
+            self.lookbehinds.insert(states.start, ends);
         }
-        Ok(self.behind[&states.start].binary_search(&at).is_ok())
+        Ok(self.lookbehinds[&states.start].binary_search(&at).is_ok())
     }
 }

@@ -70,7 +70,7 @@ fn malformed_binary_arrays_are_rejected() {
 }
 
 #[test]
-fn patterns_are_bounded() {
+fn pattern_complexity_is_bounded() {
     let is_match = |text: &str, pattern: &str| call("~", &[(Text, text), (Text, pattern)]).map_err(|it| it.code);
     let parentheses = |depth| "(".repeat(depth) + "a" + &")".repeat(depth);
     assert_eq!(is_match(&"a".repeat(10_000), "^(a*)*b"), Ok(false.into()));
@@ -106,7 +106,7 @@ fn text_growth_is_bounded() {
 }
 
 #[test]
-fn numerics_are_bounded() {
+fn oversized_numeric_results_are_rejected() {
     let compute = |name, x, y| call(name, &[(Numeric, x), (Numeric, y)]).map_err(|it| it.code);
     assert_eq!(compute("*", "1e131071", "10"), Err("22003"));
     assert_eq!(compute("^", "10", "2147483647"), Err("22003"));

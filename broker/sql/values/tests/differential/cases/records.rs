@@ -4,7 +4,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use values::{Call, Field, Type, Value};
 
-use super::{Generator, is_sampled, shown};
+use super::{Generator, is_sampled, show_sql};
 use crate::postgres::Case;
 use crate::samples;
 
@@ -14,7 +14,7 @@ impl Generator {
         let mut cases = self.repeat("record", true, |this| {
             let (text, value) = this.record(2);
             let ours = this.show(Type::Record, &value);
-            Some(this.case("record output".to_owned(), format!("select {}", shown(&text)), ours))
+            Some(this.case("record output".to_owned(), format!("select {}", show_sql(&text)), ours))
         });
         cases.extend(self.repeat("record", true, |this| {
             let ((text, value), mut bytes) = (this.record(2), Vec::new());
@@ -34,7 +34,7 @@ impl Generator {
                 };
                 let ours = (function.body)(&[value, true.into()][..count], &call);
                 let expression = format!("{}({})", function.name, [&text, "true"][..count].join(", "));
-                let query = format!("select {}", shown(&expression));
+                let query = format!("select {}", show_sql(&expression));
                 Some(this.case(
                     function.name.to_owned(),
                     query,

@@ -28,7 +28,7 @@ pub(super) fn input(of: Type, random: &mut StdRng) -> String {
     let Some(element) = of.element() else {
         let json = document(random, 3);
         return match random.random_bool(0.15) {
-            true => damage(json, random),
+            true => mutate(json, random),
             false => json,
         };
     };
@@ -86,7 +86,7 @@ pub(super) fn argument(function: &str, types: &[Type], at: usize, random: &mut S
     })
 }
 
-/// One of a few samples of a type.
+/// Picks from five fixed samples of a type, so that values recur.
 fn recurring(of: Type, random: &mut StdRng) -> String {
     super::input(of, &mut rand::SeedableRng::seed_from_u64(random.random_range(0..5)))
 }
@@ -142,7 +142,7 @@ fn list(count: usize, item: impl FnMut() -> String) -> String {
 }
 
 /// Inserts or replaces one character.
-fn damage(json: String, random: &mut StdRng) -> String {
+fn mutate(json: String, random: &mut StdRng) -> String {
     let mut letters: Vec<_> = json.chars().collect();
     let (at, replaced) = (random.random_range(0..letters.len()), random.random_range(0..2));
     let letter = b",:\"\\[]{}0.-+eu \t\x0c\x01x".choose(random).map(|it| char::from(*it));

@@ -23,7 +23,7 @@ pub(crate) fn input(of: Type, random: &mut StdRng) -> String {
     }
 }
 
-/// The argument at a position of a call.
+/// Returns random input for argument `at` of `function`.
 pub(crate) fn argument(function: &str, types: &[Type], at: usize, random: &mut StdRng) -> String {
     let special = [number::argument, text::argument, time::argument, json::argument];
     let special = special.iter().find_map(|sample| sample(function, types, at, random));

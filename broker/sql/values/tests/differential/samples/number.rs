@@ -29,9 +29,9 @@ const PATTERNS: &[&str] = &[
     "fm", "Fm", "s", "B", "\\",
 ];
 
-fn digits(random: &mut StdRng, most: usize) -> String {
+fn digits(random: &mut StdRng, max: usize) -> String {
     let alphabet = pick(random, &["0123456789", "0123456789", "0123456789", "09", "05"]).into_bytes();
-    let each = (0..random.random_range(1..=most)).map(|_| char::from(alphabet[random.random_range(0..alphabet.len())]));
+    let each = (0..random.random_range(1..=max)).map(|_| char::from(alphabet[random.random_range(0..alphabet.len())]));
     each.collect()
 }
 

@@ -38,8 +38,8 @@ const SYNTAX: &[&str] = &[
     "a", "b", "(", ")", "[", "]", "^", "-", "{", "}", "1", ",", "*", "?", "|", "\\", "\\b", "\\q", "(?i)", "(?x)", "(?#", "***=", "#", " ", "[:", ":]",
 ];
 
-fn compose(random: &mut StdRng, pieces: &[&str], most: usize) -> String {
-    (0..random.random_range(0..=most))
+fn compose(random: &mut StdRng, pieces: &[&str], max: usize) -> String {
+    (0..random.random_range(0..=max))
         .map(|_| pick(random, pieces))
         .collect()
 }

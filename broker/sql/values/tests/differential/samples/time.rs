@@ -1,6 +1,6 @@
 //! Dates, times and intervals.
 //!
-//! Zones are used where all recent releases of the time zone database agree, since PostgreSQL has another copy of it.
+//! Uses only zones on which all recent releases of the time zone database agree, because PostgreSQL has its own copy.
 
 use rand::RngExt;
 use rand::rngs::StdRng;
