@@ -11,7 +11,7 @@ use rustix::fs::Mode;
 use serde::Serialize;
 
 use super::error::ToolError;
-use super::log::{KeyArgs, give_to_owner};
+use super::log::{KeyArgs, fix_ownership};
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 use super::progress::Progress;
 use super::seed_nodes::SeedNodesArgs;
@@ -19,7 +19,7 @@ use super::{ServeArgs, host_name};
 use weir_config::BrokerSchema;
 use weir_config::vendor::fallback;
 
-const WITHOUT_CONFIG: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
+const NO_CONFIG_WARNING: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
     topics without their own retention lose records older than 7 days, and ACLs are not enforced";
 
 /// Arguments of `weir adopt`.
@@ -60,7 +60,7 @@ pub struct AdoptArgs {
     output: OutputArgs,
 }
 
-/// What was found, and what was written.
+/// The contents of Kafka's directories, and the size of the new directory if one was written.
 #[derive(Debug, Serialize)]
 struct AdoptReport {
     #[serde(flatten)]
@@ -84,7 +84,7 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
             false => Ok(()),
         };
     };
-    // Who watches can still stop it.
+    // Print warnings before writing, so that the operator can still interrupt.
     for line in found.losses.iter().chain(&found.notes) {
         eprintln!("weir: {}", line.replace(char::is_control, " "));
     }
@@ -96,7 +96,7 @@ impl AdoptArgs {
     fn plan(&self) -> Result<Plan, ToolError> {
         let serve = ServeArgs {
             config: self.config.clone(),
-            // In the place of Kafka's log.dirs.
+            // Overrides Kafka's log.dirs.
             data_dir: Some(self.data_dir.clone().unwrap_or_else(|| "data".into())),
             node_id: self.node_id,
             ..ServeArgs::default()
@@ -109,19 +109,19 @@ impl AdoptArgs {
             config: &config,
             image: &image,
         };
-        let judge = |resource: &ConfigResource, settings: &Overrides| {
-            let judged = schema.validate(resource.kind, &resource.name, settings, &none);
-            judged.map_err(|refusal| refusal.message)
+        let validate = |resource: &ConfigResource, settings: &Overrides| {
+            let result = schema.validate(resource.kind, &resource.name, settings, &none);
+            result.map_err(|refusal| refusal.message)
         };
         let node_id = self.node_id.or(self.config.as_ref().map(|_| config.node_id));
         let mut plan = match self.nodes.nodes() {
-            None => Plan::of(&[&self.dirs[..], &self.from].concat(), node_id, &judge)?,
+            None => Plan::of(&[&self.dirs[..], &self.from].concat(), node_id, &validate)?,
             Some(_) if self.dirs.is_empty() => {
                 return Err(ToolError::usage(
                     "--brokers requires this node's own directories before --from",
                 ));
             }
-            Some(nodes) => Plan::of_node(&self.dirs, &self.from, nodes, &judge)?,
+            Some(nodes) => Plan::of_node(&self.dirs, &self.from, nodes, &validate)?,
         };
         if let Some(other) = node_id.filter(|id| *id != plan.found.node_id) {
             let own = plan.found.node_id;
@@ -131,20 +131,20 @@ impl AdoptArgs {
         }
         match self.config {
             Some(_) => plan.found.notes.extend(config.warnings()),
-            None => plan.found.notes.push(WITHOUT_CONFIG.to_owned()),
+            None => plan.found.notes.push(NO_CONFIG_WARNING.to_owned()),
         }
         Ok(plan)
     }
 
     fn write(&self, plan: Plan, data_dir: &Path) -> Result<Written, ToolError> {
-        // As a broker makes its files.
+        // Use the same file permissions as the broker.
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
         let disk = |dir: &Path| self.key.new_disk(dir);
-        let (shown, done) = (Progress::records(None, true), Mutex::new((0, 0)));
+        let (bar, done) = (Progress::records(None, true), Mutex::new((0, 0)));
         let progress = |records: u64, bytes: u64| {
             let mut done = done.lock();
             *done = (done.0 + records, done.1 + bytes);
-            shown.set(done.0, done.1);
+            bar.set(done.0, done.1);
         };
         let written = plan.carry_out(&Target {
             data_dir,
@@ -153,14 +153,14 @@ impl AdoptArgs {
             disk: &disk,
             progress: &progress,
         });
-        shown.finish();
+        bar.finish();
         let written = written?;
         // Kafka applied the vendor settings, so the node must not start without them.
         fallback::mark(data_dir).map_err(|error| {
             let (dir, name) = (data_dir.display(), fallback::MARKER);
             ToolError::Failed(format!("created {dir}, but not the empty file {name} in it: {error}"))
         })?;
-        give_to_owner(data_dir).map_err(|error| {
+        fix_ownership(data_dir).map_err(|error| {
             let dir = data_dir.display();
             ToolError::Failed(format!("created {dir}, but its files are still owned by root: {error}"))
         })?;
@@ -192,7 +192,7 @@ impl Report for AdoptReport {
             ("metadata", Cell::plain(metadata)),
         ];
         let fingerprint = it.fingerprint.iter().map(|it| ("fingerprint", Cell::strong(it)));
-        page.facts(facts.into_iter().chain(fingerprint));
+        page.fields(facts.into_iter().chain(fingerprint));
         if self.written.is_some() && it.fingerprint.is_some() {
             return page.line(Cell::good(
                 "adopted: after all nodes have shown this fingerprint, start them as a cluster",

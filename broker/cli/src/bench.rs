@@ -1,6 +1,6 @@
-//! `weir bench`: how fast a cluster is, from here. Any that speaks Kafka's protocol.
+//! `weir bench`: measures any Kafka-compatible cluster from this host.
 //!
-//! Invariant: it writes to a topic of its own alone, which is deleted whatever happens to the load, Ctrl-C and SIGTERM included.
+//! Invariant: it writes only to its own temporary topic, which is deleted even after a failure, Ctrl-C or SIGTERM.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,20 +15,18 @@ use super::cluster_args::ClusterArgs;
 use super::error::{ToolError, explain};
 use super::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
 use super::produce::CodecName;
-use super::signals::stopped;
+use super::signals::shutdown_signal;
 use client::admin::{NewTopic, OffsetSpec};
 use client::{Cluster, in_words};
 
-/// Before anything counts.
-const WARM: Duration = Duration::from_millis(500);
-/// Requests without an answer on each connection.
-const IN_FLIGHT: usize = 8;
-/// Bytes of one answer to a fetch.
+const WARM_UP: Duration = Duration::from_millis(500);
+/// Maximum outstanding requests per connection.
+const MAX_IN_FLIGHT: usize = 8;
+/// Maximum size of a fetch response.
 const FETCH_BYTES: i32 = 4 << 20;
-/// Values of the records are this long unless said otherwise.
-const RECORD_BYTES: u32 = 1000;
-/// Free bytes that a disk needs, as a multiple of what may be written: the warm-up does not count.
-const ROOM: u64 = 3;
+const DEFAULT_RECORD_BYTES: u32 = 1000;
+/// Required free disk space, as a multiple of `--max-mib`, which does not include the warm-up.
+const HEADROOM: u64 = 3;
 
 /// Arguments of `weir bench`.
 #[derive(Debug, Args)]
@@ -40,7 +38,7 @@ pub struct BenchArgs {
     #[arg(long, default_value = "5", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
     /// Size of each record's value
-    #[arg(long, default_value_t = RECORD_BYTES, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value_t = DEFAULT_RECORD_BYTES, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     record_bytes: u32,
     /// Batch size before compression
     #[arg(long, default_value = "65536", value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -108,7 +106,7 @@ struct WorkloadResult {
     bytes_per_second: f64,
     errors: u64,
     latency_ms: Percentiles,
-    /// Seconds of processor time that the load itself took.
+    /// CPU time used by the load generator.
     client_cpu_seconds: f64,
 }
 
@@ -130,13 +128,13 @@ impl Report for Vec<WorkloadResult> {
 }
 
 impl BenchArgs {
-    fn wants(&self, load: Workload) -> bool {
+    fn should_run(&self, load: Workload) -> bool {
         self.loads.is_empty() || self.loads.contains(&load)
     }
 
     fn span(&self) -> Span {
         Span {
-            warm_seconds: WARM.as_secs_f64(),
+            warm_seconds: WARM_UP.as_secs_f64(),
             seconds: self.seconds as f64,
             max_bytes: None,
             threads: 2,
@@ -152,10 +150,9 @@ impl BenchArgs {
     }
 }
 
-/// Runs `weir bench`.
 pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    has_room(&cluster, args.max_mib << 20).await?;
+    check_free_space(&cluster, args.max_mib << 20).await?;
     let name = format!("weir-bench-{}", uuid::Uuid::new_v4().simple());
     let topic = NewTopic {
         name: name.clone(),
@@ -165,10 +162,10 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
     };
     cluster.create_topic(&topic, false).await?;
     args.output
-        .tell(&format!("benchmarking with topic {name}, which is deleted afterwards"));
+        .note(&format!("benchmarking with topic {name}, which is deleted afterwards"));
     let measured = tokio::select! {
         measured = measure(args, &cluster, &name) => measured,
-        () = stopped() => Err(ToolError::failed("interrupted")),
+        () = shutdown_signal() => Err(ToolError::failed("interrupted")),
     };
     let deleted = cluster.delete_topics(&[&name]).await;
     let deleted = deleted.and_then(|outcomes| outcomes.into_iter().collect::<Result<(), _>>());
@@ -183,10 +180,10 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
     ToolError::reported_if(results.iter().any(|result| result.errors > 0))
 }
 
-/// A benchmark must not be what fills a disk.
-async fn has_room(cluster: &Cluster, bytes: u64) -> Result<(), ToolError> {
+/// Fails if the benchmark could fill a broker's disk.
+async fn check_free_space(cluster: &Cluster, bytes: u64) -> Result<(), ToolError> {
     for dir in cluster.disks().await?.dirs {
-        if let Some((_, free)) = dir.space.filter(|(_, free)| *free < bytes.saturating_mul(ROOM)) {
+        if let Some((_, free)) = dir.space.filter(|(_, free)| *free < bytes.saturating_mul(HEADROOM)) {
             return Err(ToolError::Failed(format!(
                 "broker {} has {} free in {}, not enough to write up to {}\n  lower --max-mib",
                 dir.broker,
@@ -203,8 +200,8 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
     let count = args.partitions.unsigned_abs() as usize;
     cluster.await_leaders(topic, count).await?;
     let mut results = Vec::new();
-    // There has to be something to read.
-    if args.wants(Workload::Produce) || args.wants(Workload::Fetch) {
+    // The fetch workload needs records to read.
+    if args.should_run(Workload::Produce) || args.should_run(Workload::Fetch) {
         let load = ProduceLoad {
             topic: topic.to_owned(),
             leaders: leaders(cluster, topic).await?,
@@ -213,19 +210,19 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             codec: args.compression.codec(),
             acks: args.acks(),
             connections: args.connections.into(),
-            in_flight: IN_FLIGHT,
+            in_flight: MAX_IN_FLIGHT,
             rate: None,
             span: Span {
                 max_bytes: Some(args.max_mib << 20),
                 ..args.span()
             },
         };
-        let measured = in_background(move || load.run()).await?;
-        if args.wants(Workload::Produce) {
+        let measured = run_blocking(move || load.run()).await?;
+        if args.should_run(Workload::Produce) {
             results.push(WorkloadResult::of("produce", &measured));
         }
     }
-    if args.wants(Workload::Fetch) {
+    if args.should_run(Workload::Fetch) {
         let mut leaders = leaders(cluster, topic).await?;
         // With few records some partitions may have none.
         leaders
@@ -240,13 +237,13 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             connections: args.connections.into(),
             span: args.span(),
         };
-        let measured = in_background(move || load.run()).await?;
+        let measured = run_blocking(move || load.run()).await?;
         results.push(WorkloadResult::of("fetch", &measured));
     }
-    if args.wants(Workload::EndToEnd) {
+    if args.should_run(Workload::EndToEnd) {
         let first = leaders(cluster, topic).await?.into_iter().next();
-        let place = first.and_then(|leader| Some((leader.server, *leader.partitions.first()?)));
-        let (server, partition) = place.ok_or_else(|| ToolError::Failed(format!("topic {topic} has no leader")))?;
+        let target = first.and_then(|leader| Some((leader.server, *leader.partitions.first()?)));
+        let (server, partition) = target.ok_or_else(|| ToolError::Failed(format!("topic {topic} has no leader")))?;
         let load = EndToEndLoad {
             topic: topic.to_owned(),
             server,
@@ -256,22 +253,22 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             rate: args.rate.into(),
             span: args.span(),
         };
-        let measured = in_background(move || load.run()).await?;
+        let measured = run_blocking(move || load.run()).await?;
         results.push(WorkloadResult::of("end to end", &measured));
     }
     Ok(results)
 }
 
-/// The brokers that lead the topic, each with its partitions and their ends.
+/// Returns the topic's leaders, each with its partitions and their end offsets.
 async fn leaders(cluster: &Cluster, topic: &str) -> Result<Vec<Leader>, ToolError> {
-    let led = cluster.leaders(&[topic]).await?;
-    let asked: Vec<_> = led
+    let leaders = cluster.leaders(&[topic]).await?;
+    let specs: Vec<_> = leaders
         .keys()
         .map(|partition| (partition.clone(), OffsetSpec::Latest))
         .collect();
-    let ends = cluster.offsets(&asked, false).await?;
+    let ends = cluster.offsets(&specs, false).await?;
     let mut by_leader: BTreeMap<i32, Vec<(i32, i64)>> = BTreeMap::new();
-    for (partition, leader) in led {
+    for (partition, leader) in leaders {
         let end = ends.get(&partition).copied().flatten().unwrap_or(0);
         by_leader.entry(leader).or_default().push((partition.1, end));
     }
@@ -284,12 +281,12 @@ async fn leaders(cluster: &Cluster, topic: &str) -> Result<Vec<Leader>, ToolErro
     Ok(cluster.nodes().await.into_iter().filter_map(leader).collect())
 }
 
-async fn in_background(
+async fn run_blocking(
     load: impl FnOnce() -> Result<Measured, Problem> + Send + 'static,
 ) -> Result<Measured, ToolError> {
-    let done = tokio::task::spawn_blocking(load).await;
-    let done = done.map_err(|problem| ToolError::Failed(format!("the workload ended early: {problem}")))?;
-    done.map_err(|problem| {
+    let result = tokio::task::spawn_blocking(load).await;
+    let result = result.map_err(|problem| ToolError::Failed(format!("the workload ended early: {problem}")))?;
+    result.map_err(|problem| {
         ToolError::Failed(match problem {
             Problem::Connect(server, problem) => format!("cannot connect to {server}: {}", in_words(&problem)),
             Problem::Io(problem) => format!("a connection failed: {}", in_words(&problem)),

@@ -1,4 +1,4 @@
-//! Which cluster a command talks to, and the runtime it runs on.
+//! Cluster connection options, and the async runtime of client commands.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -18,10 +18,8 @@ use client::admin::{Resource, Topic};
 use client::{ClientError, Cluster, Delay, ErrorCode, Options};
 use weir_config::HostPort;
 
-/// The port that Kafka's clients take where none is named.
 const DEFAULT_PORT: u16 = 9092;
-/// Seconds that anything may take where nothing else is said.
-const DEFAULT_TIMEOUT: u64 = 30;
+const DEFAULT_TIMEOUT_SECS: u64 = 30;
 
 /// Which cluster, and how patiently.
 #[derive(Debug, Clone, Default, Args)]
@@ -50,16 +48,15 @@ pub(super) struct ClusterArgs {
 /// A cluster's addresses, security settings and timeout.
 #[derive(Debug, Clone)]
 pub(super) struct ConnectionSettings {
-    /// Brokers to ask first.
     pub bootstrap: Vec<HostPort>,
-    /// How long anything may take.
+    /// The timeout of each operation.
     pub timeout: Duration,
-    /// TLS and the login.
+    /// TLS and SASL.
     pub security: Settings,
 }
 
 impl ClusterArgs {
-    /// Of the brokers named on a command line, or none, and a profile.
+    /// Builds the arguments from `--bootstrap-server` (may be empty) and `--profile`.
     pub(super) fn new(bootstrap_server: Vec<HostPort>, profile: Option<String>) -> Self {
         ClusterArgs {
             bootstrap_server,
@@ -68,43 +65,40 @@ impl ClusterArgs {
         }
     }
 
-    /// The same with a file of a client's properties.
     pub(super) fn with_command_config(self, command_config: Option<PathBuf>) -> Self {
         ClusterArgs { command_config, ..self }
     }
 
     /// Whether the command line names a cluster.
-    pub(super) fn is_named(&self) -> bool {
+    pub(super) fn is_specified(&self) -> bool {
         !self.bootstrap_server.is_empty() || self.profile.is_some() || self.command_config.is_some()
     }
 
-    /// `--timeout`.
     pub(super) fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout.unwrap_or(DEFAULT_TIMEOUT))
+        Duration::from_secs(self.timeout.unwrap_or(DEFAULT_TIMEOUT_SECS))
     }
 
-    /// Connects.
     pub(super) async fn connect(&self) -> Result<Arc<Cluster>, ToolError> {
-        let place = self.place()?;
+        let settings = self.settings()?;
         let options = Options {
-            bootstrap: place.bootstrap,
-            timeout: place.timeout,
+            bootstrap: settings.bootstrap,
+            timeout: settings.timeout,
             client_id: "weir".to_owned(),
-            security: place.security,
-            on_delay: Some(tell_delay),
+            security: settings.security,
+            on_delay: Some(report_delay),
         };
         Ok(Cluster::connect(options).await?)
     }
 
-    /// Which cluster is meant.
-    pub(super) fn place(&self) -> Result<ConnectionSettings, ToolError> {
+    /// Resolves the connection settings from flags, the environment and profiles.
+    pub(super) fn settings(&self) -> Result<ConnectionSettings, ToolError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        self.choose(variable, Profiles::read)
+        self.resolve(variable, Profiles::read)
     }
 
-    /// What is nearest to the command wins: --bootstrap-server, --profile, the brokers in --command-config, WEIR_BOOTSTRAP,
-    /// WEIR_PROFILE, the profile in use, the brokers in WEIR_COMMAND_CONFIG.
-    fn choose(
+    /// Precedence, highest first: --bootstrap-server, --profile, the brokers in --command-config, WEIR_BOOTSTRAP,
+    /// WEIR_PROFILE, the current profile, the brokers in WEIR_COMMAND_CONFIG.
+    fn resolve(
         &self,
         variable: impl Fn(&str) -> Option<String>,
         profiles: impl Fn() -> Result<Profiles, ToolError>,
@@ -121,27 +115,27 @@ impl ClusterArgs {
                 current.map(|name| all.get(name)).transpose()?.cloned()
             }
         };
-        let parse = |texts: &mut dyn Iterator<Item = &str>, whose: &str| {
+        let parse = |texts: &mut dyn Iterator<Item = &str>, source: &str| {
             let parsed = texts.map(|text| {
-                address(text.trim()).map_err(|problem| ToolError::Usage(format!("{whose}: {text:?}: {problem}")))
+                address(text.trim()).map_err(|problem| ToolError::Usage(format!("{source}: {text:?}: {problem}")))
             });
             parsed.collect::<Result<Vec<_>, _>>()
         };
-        let of_profile = profile.as_ref().and_then(|profile| profile.command_config.clone());
+        let profile_file = profile.as_ref().and_then(|profile| profile.command_config.clone());
         let file = match (&self.command_config, variable("WEIR_COMMAND_CONFIG")) {
             (Some(file), _) => Some(file.clone()),
-            (None, Some(file)) if self.profile.is_none() || of_profile.is_none() => Some(file.into()),
-            _ => of_profile,
+            (None, Some(file)) if self.profile.is_none() || profile_file.is_none() => Some(file.into()),
+            _ => profile_file,
         };
         let config = file
             .as_deref()
             .map(CommandConfig::read)
             .transpose()?
             .unwrap_or_default();
-        let is_nearest = self.command_config.is_some() && self.profile.is_none();
+        let file_wins = self.command_config.is_some() && self.profile.is_none();
         let in_file = config
             .bootstrap
-            .filter(|_| is_nearest || (profile.is_none() && from_variable.is_none()));
+            .filter(|_| file_wins || (profile.is_none() && from_variable.is_none()));
         let bootstrap = match (&profile, from_variable) {
             _ if !self.bootstrap_server.is_empty() => self.bootstrap_server.clone(),
             _ if let Some(text) = in_file => parse(&mut text.split(','), "bootstrap.servers")?,
@@ -158,13 +152,13 @@ impl ClusterArgs {
         Ok(ConnectionSettings {
             bootstrap,
             security: config.security,
-            timeout: Duration::from_secs(timeout.unwrap_or(DEFAULT_TIMEOUT).max(1)),
+            timeout: Duration::from_secs(timeout.unwrap_or(DEFAULT_TIMEOUT_SECS).max(1)),
         })
     }
 }
 
-/// Says why nothing is seen yet. Nobody may be reading.
-fn tell_delay(delay: &Delay) {
+/// Explains a delay on stderr. Write errors are ignored, because stderr may be closed.
+fn report_delay(delay: &Delay) {
     let text = match delay {
         Delay::Connecting { broker } => format!("still connecting to {broker}, which is not responding"),
         Delay::Overtaken { partition, from, to } => {
@@ -177,10 +171,10 @@ fn tell_delay(delay: &Delay) {
     let _ = writeln!(std::io::stderr(), "weir: {text}");
 }
 
-/// `HOST:PORT`, or a host alone.
+/// Parses `HOST:PORT`, or `HOST` with the default port.
 pub(super) fn address(text: &str) -> Result<HostPort, String> {
-    let is_alone = !text.contains(':') || (text.starts_with('[') && text.ends_with(']'));
-    let text = if is_alone {
+    let lacks_port = !text.contains(':') || (text.starts_with('[') && text.ends_with(']'));
+    let text = if lacks_port {
         format!("{text}:{DEFAULT_PORT}")
     } else {
         text.to_owned()
@@ -192,7 +186,7 @@ pub(super) fn address(text: &str) -> Result<HostPort, String> {
     }
 }
 
-/// Runs a command's future to its end; Ctrl-C ends the process as it would without.
+/// Runs a command's future to completion. Installs no signal handler, so Ctrl-C kills the process.
 pub(super) fn block_on<T>(work: impl Future<Output = Result<T, ToolError>>) -> Result<T, ToolError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -200,22 +194,22 @@ pub(super) fn block_on<T>(work: impl Future<Output = Result<T, ToolError>>) -> R
         .build();
     let runtime = runtime.map_err(|problem| ToolError::Failed(format!("cannot start threads: {problem}")))?;
     let result = runtime.block_on(work);
-    // A thread may still read standard input, and nobody waits for it.
+    // Do not wait for a thread that is still blocked on stdin.
     runtime.shutdown_background();
     result
 }
 
-/// A topic, or an error that names the most similar one.
+/// Returns the topic, or an error that suggests a similar name.
 pub(super) async fn existing_topic(cluster: &Cluster, name: &str) -> Result<Topic, ToolError> {
     match cluster.topic(name).await {
         Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
             Err(unknown_topic(cluster, name).await)
         }
-        answer => Ok(answer?),
+        result => Ok(result?),
     }
 }
 
-/// What is said where a topic is not there.
+/// Builds the error for a missing topic, with a suggestion.
 pub(super) async fn unknown_topic(cluster: &Cluster, name: &str) -> ToolError {
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
@@ -224,7 +218,7 @@ pub(super) async fn unknown_topic(cluster: &Cluster, name: &str) -> ToolError {
     ))
 }
 
-/// Takes an "unknown topic" for what it is, whatever was asked.
+/// Converts a client error, reporting `UNKNOWN_TOPIC_OR_PARTITION` as a missing topic.
 pub(super) async fn with_topic_hint(cluster: &Cluster, name: &str, problem: ClientError) -> ToolError {
     match problem.code() {
         Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => unknown_topic(cluster, name).await,
@@ -252,7 +246,7 @@ mod tests {
     use crate::profile::Profile;
 
     #[test]
-    fn a_port_may_be_left_out() {
+    fn address_port_defaults_to_9092() {
         let said = |text: &str| address(text).map(|address| address.to_string());
         assert_eq!(said("kafka").as_deref(), Ok("kafka:9092"));
         assert_eq!(said("kafka:1").as_deref(), Ok("kafka:1"));
@@ -275,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nearest_to_the_command_wins() {
+    fn flags_override_environment_and_current_profile() {
         let chosen = |flag: &str, profile: &str, variables: &[(&str, &str)]| {
             let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
             let args = ClusterArgs {
@@ -289,9 +283,9 @@ mod tests {
                     .find(|(it, _)| *it == name)
                     .map(|(_, value)| (*value).to_owned())
             };
-            let place = args.choose(variable, profiles).unwrap();
-            let bootstrap: Vec<_> = place.bootstrap.iter().map(HostPort::to_string).collect();
-            (bootstrap.join(","), place.timeout.as_secs())
+            let settings = args.resolve(variable, profiles).unwrap();
+            let bootstrap: Vec<_> = settings.bootstrap.iter().map(HostPort::to_string).collect();
+            (bootstrap.join(","), settings.timeout.as_secs())
         };
         let said = |text: &str, seconds| (text.to_owned(), seconds);
         let both = [("WEIR_BOOTSTRAP", "v:1, v"), ("WEIR_PROFILE", "a")];
@@ -303,11 +297,11 @@ mod tests {
         assert_eq!(chosen("", "", &[]), said("h:2", 30));
         let args = ClusterArgs::default();
         let nothing = || Ok(Profiles::default());
-        let place = args.choose(|_| None, nothing).unwrap();
-        assert_eq!(place.bootstrap, [address("127.0.0.1").unwrap()]);
-        let wrong = args.choose(|name| (name == "WEIR_BOOTSTRAP").then(|| "a:b".to_owned()), nothing);
+        let settings = args.resolve(|_| None, nothing).unwrap();
+        assert_eq!(settings.bootstrap, [address("127.0.0.1").unwrap()]);
+        let wrong = args.resolve(|name| (name == "WEIR_BOOTSTRAP").then(|| "a:b".to_owned()), nothing);
         assert!(matches!(wrong, Err(ToolError::Usage(said)) if said.starts_with("WEIR_BOOTSTRAP: \"a:b\": ")));
-        let missing = args.choose(|name| (name == "WEIR_PROFILE").then(|| "aa".to_owned()), profiles);
+        let missing = args.resolve(|name| (name == "WEIR_PROFILE").then(|| "aa".to_owned()), profiles);
         assert!(
             matches!(missing, Err(ToolError::Failed(said)) if said.contains("profile aa does not exist; did you mean a?"))
         );

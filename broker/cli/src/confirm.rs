@@ -1,4 +1,4 @@
-//! Asking before something that cannot be taken back.
+//! Confirmation prompts for irreversible operations.
 
 use std::io::{self, BufRead, Write};
 
@@ -7,18 +7,18 @@ use super::output::is_interactive;
 
 /// Prints a warning to standard error, in every output format.
 pub(super) fn warn(warning: &str) {
-    // Nobody may be reading.
+    // Ignore errors: stderr may be closed.
     let _ = writeln!(io::stderr(), "weir: warning: {warning}");
 }
 
-/// Asks on a terminal, and goes ahead elsewhere: for commands that scripts already run without `--yes`.
-pub(super) fn confirm_on_terminal(is_agreed: bool, question: &str) -> Result<(), ToolError> {
-    confirm(is_agreed || !is_interactive(), question)
+/// Prompts on a terminal, and otherwise proceeds. For commands that scripts already run without `--yes`.
+pub(super) fn confirm_on_terminal(assume_yes: bool, question: &str) -> Result<(), ToolError> {
+    confirm(assume_yes || !is_interactive(), question)
 }
 
-/// Asks on a terminal; elsewhere only `--yes` will do.
-pub(super) fn confirm(is_agreed: bool, question: &str) -> Result<(), ToolError> {
-    if is_agreed {
+/// Prompts on a terminal, and otherwise requires `--yes`.
+pub(super) fn confirm(assume_yes: bool, question: &str) -> Result<(), ToolError> {
+    if assume_yes {
         return Ok(());
     }
     if !is_interactive() {

@@ -1,4 +1,4 @@
-//! `weir demo`: several brokers on this machine, for who wants to see a cluster live and lose nodes.
+//! `weir demo`: runs a local cluster for trying out Weir and its failover.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -12,18 +12,15 @@ use super::cluster::status;
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::OutputArgs;
-use super::signals::stopped;
+use super::signals::shutdown_signal;
 use weir_config::HostPort;
 use weir_health::Status;
 
-/// The nodes listen for each other so far behind the ports for clients.
-const PEER_PORTS: u16 = 200;
-/// Between two looks at the cluster.
-const LOOK: Duration = Duration::from_millis(500);
-/// A node that has ended is away for so long.
-const AWAY: Duration = Duration::from_secs(10);
-/// So long the nodes may take to stop.
-const STOPS_WITHIN: Duration = Duration::from_secs(15);
+/// The distance of the inter-node ports from the client ports.
+const PEER_PORT_OFFSET: u16 = 200;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Arguments of `weir demo`.
 #[derive(Debug, Args)]
@@ -58,7 +55,7 @@ impl DemoArgs {
             .append(true)
             .open(dir.join("log"))
             .map_err(failed)?;
-        let peers = (1..=self.nodes).map(|id| format!("{id}@127.0.0.1:{}", self.port + PEER_PORTS + id));
+        let peers = (1..=self.nodes).map(|id| format!("{id}@127.0.0.1:{}", self.port + PEER_PORT_OFFSET + id));
         let mut command = Command::new(program);
         command.arg("serve").args(["--node-id", &id.to_string()]);
         if self.nodes > 1 {
@@ -68,7 +65,7 @@ impl DemoArgs {
             .args(["--listen", &format!("127.0.0.1:{}", self.port + id - 1)])
             .args(["--admin-listen", "127.0.0.1:0", "--data-dir"])
             .arg(dir.join("data"))
-            // It ends with this process, however that ends.
+            // The broker exits with this process, even if this process is killed.
             .arg("--stop-with-stdin")
             .stdin(Stdio::piped())
             .stdout(log.try_clone().map_err(failed)?)
@@ -86,8 +83,8 @@ impl Node {
         Ok(())
     }
 
-    /// Notices its end, and starts it again after a while.
-    fn tend(&mut self) -> Result<(), ToolError> {
+    /// Detects that the broker has exited, and restarts it after a delay.
+    fn supervise(&mut self) -> Result<(), ToolError> {
         match &mut self.process {
             Ok(process) => {
                 if let Ok(Some(_)) = process.try_wait() {
@@ -95,13 +92,12 @@ impl Node {
                 }
                 Ok(())
             }
-            Err(ended) if ended.elapsed() >= AWAY => self.start(),
+            Err(ended) if ended.elapsed() >= RESTART_DELAY => self.start(),
             Err(_) => Ok(()),
         }
     }
 
-    /// How it stands, for people.
-    fn shown(&self, status: Option<&Status>) -> String {
+    fn status_text(&self, status: Option<&Status>) -> String {
         let id = self.id;
         match &self.process {
             Err(_) => format!("{id} is down"),
@@ -115,18 +111,18 @@ impl Node {
         }
     }
 
-    fn tell_to_stop(&self) {
+    fn send_sigterm(&self) {
         let Ok(process) = &self.process else { return };
         if let Some(process) = Pid::from_raw(process.id() as i32) {
-            // It may have ended.
+            // The process may already have exited.
             let _ = kill_process(process, Signal::TERM);
         }
     }
 
-    fn await_end(&mut self, until: Instant) {
+    fn wait_or_kill(&mut self, deadline: Instant) {
         let Ok(process) = &mut self.process else { return };
         while matches!(process.try_wait(), Ok(None)) {
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 let _ = process.kill();
                 let _ = process.wait();
                 return;
@@ -136,7 +132,6 @@ impl Node {
     }
 }
 
-/// Runs `weir demo`.
 pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
     let program = super::executable::path()
         .map_err(|problem| ToolError::Failed(format!("cannot locate the weir executable: {problem}")))?;
@@ -146,54 +141,54 @@ pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
         nodes.push(Node { id, command, process });
     }
     let addresses: Vec<HostPort> = (0..args.nodes)
-        .map(|place| HostPort {
+        .map(|index| HostPort {
             host: "127.0.0.1".to_owned(),
-            port: args.port + place,
+            port: args.port + index,
         })
         .collect();
     let list: Vec<String> = addresses.iter().map(HostPort::to_string).collect();
-    args.output.tell(&format!(
+    args.output.note(&format!(
         "{} brokers at {}, data and logs in {}\n  in another terminal: export WEIR_BOOTSTRAP={}\n  kill a broker to see a failover; it \
          restarts after {} s. Ctrl-C stops all brokers",
         args.nodes,
         list.join(", "),
         args.data_dir.display(),
         list.join(","),
-        AWAY.as_secs()
+        RESTART_DELAY.as_secs()
     ));
-    // Its nodes speak plain text, whatever WEIR_COMMAND_CONFIG says of another cluster.
+    // The demo uses plaintext, so ignore WEIR_COMMAND_CONFIG.
     let cluster = ClusterArgs::new(addresses, None).with_command_config(Some("/dev/null".into()));
     let watched = block_on(async {
         for node in &mut nodes {
             node.start()?;
         }
         let watching = async {
-            let mut said = String::new();
+            let mut last_line = String::new();
             loop {
                 for node in &mut nodes {
-                    node.tend()?;
+                    node.supervise()?;
                 }
-                let status = status::ask(&cluster).await.ok();
-                let shown: Vec<String> = nodes.iter().map(|node| node.shown(status.as_ref())).collect();
+                let status = status::fetch(&cluster).await.ok();
+                let shown: Vec<String> = nodes.iter().map(|node| node.status_text(status.as_ref())).collect();
                 let lacking = status.map_or(0, |status| status.lacking.len());
                 let line = match lacking {
                     0 => shown.join(" | "),
                     lacking => format!("{} | {lacking} partitions are degraded", shown.join(" | ")),
                 };
-                if line != said {
-                    args.output.tell(&line);
-                    said = line;
+                if line != last_line {
+                    args.output.note(&line);
+                    last_line = line;
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
             ended = watching => ended,
-            () = stopped() => Ok(()),
+            () = shutdown_signal() => Ok(()),
         }
     });
-    nodes.iter().for_each(Node::tell_to_stop);
-    let until = Instant::now() + STOPS_WITHIN;
-    nodes.iter_mut().for_each(|node| node.await_end(until));
+    nodes.iter().for_each(Node::send_sigterm);
+    let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
+    nodes.iter_mut().for_each(|node| node.wait_or_kill(deadline));
     watched
 }

@@ -1,6 +1,6 @@
 //! Dynamic shell completion: topic and group names, fetched from the cluster, and profile names.
 //!
-//! Invariant: a broker that does not answer costs [`PATIENCE`], and gives no names.
+//! Invariant: an unresponsive broker delays completion by at most [`LOOKUP_TIMEOUT`], and yields no names.
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -12,16 +12,15 @@ use super::error::ToolError;
 use super::profile::Profiles;
 use client::{ClientError, Cluster, Options};
 
-/// Set by the script of `weir completions SHELL --dynamic` where a shell asks.
-pub(super) const VARIABLE: &str = "WEIR_COMPLETE";
-/// How long a shell waits for a cluster.
-const PATIENCE: Duration = Duration::from_millis(300);
+/// The script from `weir completions SHELL --dynamic` sets this to request completions.
+pub(super) const COMPLETE_VAR: &str = "WEIR_COMPLETE";
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Names of topics; behind a colon stand partitions, which are not completed.
-pub(super) fn topics(begin: &OsStr) -> Vec<CompletionCandidate> {
+/// Completes topic names, but not the partition list after a colon.
+pub(super) fn topics(prefix: &OsStr) -> Vec<CompletionCandidate> {
     let is_internal = |name: &str| name.starts_with("__");
-    let wants_internal = begin.to_str().is_some_and(|begin| begin.starts_with('_'));
-    let names = names(begin, async |cluster| {
+    let wants_internal = prefix.to_str().is_some_and(|prefix| prefix.starts_with('_'));
+    let names = fetch_names(prefix, async |cluster| {
         let topics = cluster.topics().await?;
         Ok(topics.into_iter().map(|topic| topic.name).collect())
     });
@@ -29,47 +28,45 @@ pub(super) fn topics(begin: &OsStr) -> Vec<CompletionCandidate> {
     wanted.map(CompletionCandidate::new).collect()
 }
 
-/// Names of groups.
-pub(super) fn groups(begin: &OsStr) -> Vec<CompletionCandidate> {
-    let names = names(begin, async |cluster| {
+pub(super) fn groups(prefix: &OsStr) -> Vec<CompletionCandidate> {
+    let names = fetch_names(prefix, async |cluster| {
         let groups = cluster.groups().await?;
         Ok(groups.into_iter().map(|group| group.name).collect())
     });
     names.into_iter().map(CompletionCandidate::new).collect()
 }
 
-/// Names of profiles.
 pub(super) fn profiles() -> Vec<CompletionCandidate> {
-    // What is wrong with the file is told when a command reads it.
+    // Ignore an invalid file here. The next command that reads it reports the error.
     let all = Profiles::read().unwrap_or_default();
     all.profiles.into_keys().map(CompletionCandidate::new).collect()
 }
 
-/// The names that the cluster of the command line has and that begin so.
-fn names(begin: &OsStr, ask: impl AsyncFn(&Cluster) -> Result<Vec<String>, ClientError>) -> Vec<String> {
-    let Ok(place) = cluster_of(std::env::args_os()).place() else {
+/// Fetches the names that start with `prefix` from the cluster that the command line selects.
+fn fetch_names(prefix: &OsStr, list: impl AsyncFn(&Cluster) -> Result<Vec<String>, ClientError>) -> Vec<String> {
+    let Ok(settings) = parse_args(std::env::args_os()).settings() else {
         return Vec::new();
     };
-    let asking = async {
+    let lookup = async {
         let options = Options {
-            bootstrap: place.bootstrap,
-            timeout: PATIENCE,
+            bootstrap: settings.bootstrap,
+            timeout: LOOKUP_TIMEOUT,
             client_id: "weir-completion".to_owned(),
-            security: place.security,
+            security: settings.security,
             on_delay: None,
         };
         let cluster = Cluster::connect(options).await?;
-        Ok::<_, ToolError>(ask(&cluster).await?)
+        Ok::<_, ToolError>(list(&cluster).await?)
     };
-    let found = block_on(async { Ok(tokio::time::timeout(PATIENCE, asking).await) });
+    let found = block_on(async { Ok(tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await) });
     let names = found.ok().and_then(Result::ok).and_then(Result::ok).unwrap_or_default();
-    let begin = begin.to_str().unwrap_or_default();
-    names.into_iter().filter(|name| name.starts_with(begin)).collect()
+    let prefix = prefix.to_str().unwrap_or_default();
+    names.into_iter().filter(|name| name.starts_with(prefix)).collect()
 }
 
-/// The cluster that the words of an unfinished command line name.
-fn cluster_of(words: impl Iterator<Item = OsString>) -> ClusterArgs {
-    let words = whole(words.filter_map(|word| word.into_string().ok()));
+/// Extracts the connection options from an incomplete command line.
+fn parse_args(words: impl Iterator<Item = OsString>) -> ClusterArgs {
+    let words = rejoin_words(words.filter_map(|word| word.into_string().ok()));
     let value = |names: [&str; 2]| {
         let with_next = words.windows(2).find(|pair| names.contains(&pair[0].as_str()));
         let mut joined = words
@@ -84,17 +81,17 @@ fn cluster_of(words: impl Iterator<Item = OsString>) -> ClusterArgs {
     ClusterArgs::new(addresses.collect(), value(["--profile"; 2])).with_command_config(command_config)
 }
 
-/// Bash takes words apart at colons and equals signs, which then are words of their own.
-fn whole(parts: impl Iterator<Item = String>) -> Vec<String> {
+/// Undoes bash's splitting of words at `:` and `=`.
+fn rejoin_words(parts: impl Iterator<Item = String>) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
-    let mut is_open = false;
+    let mut joins_next = false;
     for part in parts {
-        let is_joint = part == ":" || part == "=";
-        match words.last_mut().filter(|_| is_joint || is_open) {
+        let is_separator = part == ":" || part == "=";
+        match words.last_mut().filter(|_| is_separator || joins_next) {
             Some(last) => last.push_str(&part),
             None => words.push(part),
         }
-        is_open = is_joint;
+        joins_next = is_separator;
     }
     words
 }
@@ -104,8 +101,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_unfinished_line_names_the_cluster() {
-        let of = |line: &str| cluster_of(line.split(' ').map(Into::into)).place().unwrap().bootstrap;
+    fn finds_bootstrap_server_in_incomplete_command_line() {
+        let of = |line: &str| {
+            parse_args(line.split(' ').map(Into::into))
+                .settings()
+                .unwrap()
+                .bootstrap
+        };
         let h = [address("h:1").unwrap()];
         assert_eq!(of("weir -- weir topic describe -b h:1 a"), h);
         assert_eq!(of("weir -- weir --bootstrap-server=h:1 topic describe "), h);

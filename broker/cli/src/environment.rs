@@ -1,18 +1,17 @@
 //! Environment variables that set options.
 //!
-//! An empty one says nothing, as compose files write `WEIR_CONFIG=${CONFIG:-}`. And those of the broker are for the broker: a
-//! tool beside it, such as a container's health check, has the same environment.
+//! An empty variable counts as unset, because compose files write `WEIR_CONFIG=${CONFIG:-}`. Client commands ignore the
+//! broker's variables, because they may share its environment, as a container's health check does.
 
 use std::ffi::{OsStr, OsString};
 
 use clap::builder::Resettable;
 use clap::{Arg, Command};
 
-/// The broker's own command.
 const SERVE: &str = "serve";
 
-/// The command line of `root` with the variables that count for these words, the program's name first.
-pub(super) fn that_count(root: Command, words: &[OsString], value: impl Fn(&OsStr) -> Option<OsString>) -> Command {
+/// Returns `root` without the environment bindings that do not apply to `words`, which start with the program name.
+pub(super) fn filter_env(root: Command, words: &[OsString], value: impl Fn(&OsStr) -> Option<OsString>) -> Command {
     let named = words.get(1).and_then(|word| word.to_str());
     let is_tool = named.is_some_and(|name| name != SERVE && root.find_subcommand(name).is_some());
     let is_empty = |arg: &Arg| {
@@ -33,11 +32,11 @@ mod tests {
     use super::*;
     use crate::Cli;
 
-    /// The variables that count, of the broker's own options and of those of `weir serve`.
-    fn counting(words: &[&str], empty: &str) -> [Vec<String>; 2] {
+    /// Returns the variables that stay bound on the top-level command and on `weir serve`.
+    fn active_vars(words: &[&str], empty: &str) -> [Vec<String>; 2] {
         let words: Vec<OsString> = words.iter().map(Into::into).collect();
         let value = |name: &OsStr| Some(if name == empty { OsString::new() } else { "x".into() });
-        let command = that_count(Cli::command(), &words, value);
+        let command = filter_env(Cli::command(), &words, value);
         let variables = |command: &Command| {
             let of_args = command.get_arguments().filter_map(Arg::get_env);
             of_args.map(|name| name.to_string_lossy().into_owned()).collect()
@@ -47,9 +46,9 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_variable_says_nothing() {
+    fn empty_variable_is_ignored() {
         for words in [&["weir"][..], &["weir", "serve"]] {
-            for of_command in counting(words, "WEIR_CONFIG") {
+            for of_command in active_vars(words, "WEIR_CONFIG") {
                 assert!(of_command.contains(&"WEIR_LOG_FORMAT".to_owned()), "{words:?}");
                 assert!(!of_command.contains(&"WEIR_CONFIG".to_owned()), "{words:?}");
             }
@@ -57,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tool_does_not_read_the_brokers() {
-        assert_eq!(counting(&["weir", "topic", "list"], "")[0], Vec::<String>::new());
+    fn client_commands_ignore_broker_variables() {
+        assert_eq!(active_vars(&["weir", "topic", "list"], "")[0], Vec::<String>::new());
     }
 }

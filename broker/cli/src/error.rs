@@ -1,4 +1,4 @@
-//! How a command ends that does not succeed, and what its user can do.
+//! Command errors, their exit statuses, and hints for the user.
 
 use std::io;
 use std::process::ExitCode;
@@ -6,16 +6,16 @@ use std::process::ExitCode;
 use client::ClientError;
 pub(super) use weir_health::{SECURITY_ADVICE, advice};
 
-/// How a command ends that does not succeed.
+/// The error of a command, which determines its exit status.
 #[derive(Debug)]
 pub enum ToolError {
-    /// The command line cannot be meant so: exit status 2.
+    /// Invalid command line: exit status 2.
     Usage(String),
-    /// It could not be done: exit status 1.
+    /// The command failed: exit status 1.
     Failed(String),
-    /// It could not be done, or not all of it, and the output says so: exit status 1.
+    /// The command failed fully or partly, and has already printed why: exit status 1.
     Reported,
-    /// Nobody reads the output any more. That is no failure: the reader has what it wanted.
+    /// Standard output was closed (broken pipe): exit status 0, because the reader has all it wants.
     Unread,
 }
 
@@ -32,7 +32,7 @@ impl ToolError {
         ToolError::Usage(problem.to_string())
     }
 
-    /// What writing to standard output ended in.
+    /// Converts an error from writing to standard output.
     pub fn from_output(problem: io::Error) -> Self {
         match problem.kind() {
             io::ErrorKind::BrokenPipe => ToolError::Unread,
@@ -53,7 +53,7 @@ impl ToolError {
         if has_failed { Err(ToolError::Reported) } else { Ok(()) }
     }
 
-    /// Tells the user and gives the exit status.
+    /// Prints the message and returns the exit status.
     pub fn end(self) -> ExitCode {
         match self {
             ToolError::Usage(message) => {
@@ -76,7 +76,7 @@ impl From<ClientError> for ToolError {
     }
 }
 
-/// The problem, and what to do about it where that is known.
+/// Formats an error, followed by a hint if there is one.
 pub(super) fn explain(problem: &ClientError) -> String {
     match advice(problem) {
         Some(advice) => format!("{problem}\n  {advice}"),
@@ -84,18 +84,18 @@ pub(super) fn explain(problem: &ClientError) -> String {
     }
 }
 
-/// The candidate most like `name`, if one is like it at all.
-pub(super) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+/// Returns the candidate most similar to `name`, if any is similar enough.
+pub(super) fn most_similar<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = name.to_lowercase();
     candidates
         .into_iter()
         .map(|candidate| (strsim::jaro_winkler(&name, &candidate.to_lowercase()), candidate))
-        .filter(|(likeness, _)| *likeness >= 0.8)
+        .filter(|(score, _)| *score >= 0.8)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, candidate)| candidate)
 }
 
-/// "did you mean …?", where something is near.
+/// Returns "; did you mean …?", or an empty string if no candidate is similar.
 pub(super) fn did_you_mean<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
-    nearest(name, candidates).map_or_else(String::new, |near| format!("; did you mean {near}?"))
+    most_similar(name, candidates).map_or_else(String::new, |near| format!("; did you mean {near}?"))
 }

@@ -1,19 +1,19 @@
-//! `\n`, `\t` and so on where a shell does not know them: delimiters and formats.
+//! Backslash escapes in delimiters and format strings.
 
-/// The bytes that a text with escapes stands for: `\n \r \t \0 \\ \xNN`.
+/// Decodes the escapes `\n \r \t \0 \\ \xNN`.
 pub(super) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [byte, tail @ ..] = rest {
-        let (byte, length) = if *byte == b'\\' { escape(tail)? } else { (*byte, 0) };
+        let (byte, length) = if *byte == b'\\' { decode(tail)? } else { (*byte, 0) };
         bytes.push(byte);
         rest = &tail[length..];
     }
     Ok(bytes)
 }
 
-/// The byte that an escape stands for, given what follows its backslash, and how long that is.
-pub(super) fn escape(tail: &[u8]) -> Result<(u8, usize), String> {
+/// Decodes one escape from the text after its backslash. Returns the byte and the length consumed.
+pub(super) fn decode(tail: &[u8]) -> Result<(u8, usize), String> {
     let byte = match tail.first() {
         Some(b'n') => b'\n',
         Some(b'r') => b'\r',
@@ -38,7 +38,7 @@ pub(super) fn escape(tail: &[u8]) -> Result<(u8, usize), String> {
     Ok((byte, 1))
 }
 
-/// A delimiter: one byte or more.
+/// Parses a delimiter, which must not be empty.
 pub(super) fn delimiter(text: &str) -> Result<Delimiter, String> {
     match unescape(text)? {
         bytes if bytes.is_empty() => Err("must not be empty".to_owned()),
@@ -46,12 +46,12 @@ pub(super) fn delimiter(text: &str) -> Result<Delimiter, String> {
     }
 }
 
-/// What stands between records, or between key and value; never empty.
+/// Separates records, or a key from its value. Never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delimiter(pub(super) Vec<u8>);
 
 impl Delimiter {
-    /// Where it stands first at or behind `from`.
+    /// Returns the position of the first occurrence at or after `from`.
     pub(super) fn find(&self, bytes: &[u8], from: usize) -> Option<usize> {
         let (first, rest) = self.0.split_first()?;
         let mut at = from;
@@ -70,7 +70,7 @@ mod tests {
     use super::{Delimiter, delimiter, unescape};
 
     #[test]
-    fn escapes_stand_for_bytes() {
+    fn decodes_escapes_and_rejects_invalid_ones() {
         assert_eq!(
             unescape("a\\n\\r\\t\\0\\\\\\x1fö"),
             Ok(b"a\n\r\t\0\\\x1f\xc3\xb6".to_vec())
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn delimiters_are_found() {
+    fn finds_delimiter_from_position() {
         let find = |text: &str, bytes: &str, from| Delimiter(text.into()).find(bytes.as_bytes(), from);
         assert_eq!(find(",", "a,b,c", 2), Some(3));
         assert_eq!(find("ab", "aaab", 0), Some(2));

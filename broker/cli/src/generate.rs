@@ -1,5 +1,4 @@
-//! `weir completions` and `weir man`: made from the command line's own description, so that they never lag behind it.
-//! `weir proto` prints the file that the broker was built of.
+//! `weir completions` and `weir man`, generated from the clap definitions so that they stay current, and `weir proto`.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -9,7 +8,7 @@ use clap_complete::Shell;
 use clap_complete::env::Shells;
 
 use super::Cli;
-use super::dynamic_completion::VARIABLE;
+use super::dynamic_completion::COMPLETE_VAR;
 use super::error::ToolError;
 
 /// Arguments of `weir completions`.
@@ -44,7 +43,7 @@ pub(super) fn completions(args: &CompletionsArgs) -> Result<(), ToolError> {
             ))
         })?;
         shell
-            .write_registration(VARIABLE, "weir", "weir", &own_name(), &mut script)
+            .write_registration(COMPLETE_VAR, "weir", "weir", &program_name(), &mut script)
             .map_err(ToolError::from_output)?;
         return print(&script);
     }
@@ -52,8 +51,8 @@ pub(super) fn completions(args: &CompletionsArgs) -> Result<(), ToolError> {
     print(&script)
 }
 
-/// How a shell starts this program again: by its name, or where it lies if it was started by a path.
-fn own_name() -> String {
+/// The command that a completion script calls: `argv[0]`, made absolute unless it is a bare name.
+fn program_name() -> String {
     let name = PathBuf::from(std::env::args_os().next().unwrap_or_else(|| "weir".into()));
     let path = match name.components().count() {
         1 => name,
@@ -62,7 +61,7 @@ fn own_name() -> String {
     path.to_string_lossy().into_owned()
 }
 
-/// Prints the manual page, or writes all.
+/// Prints the main man page, or writes all pages to a directory.
 pub(super) fn man(args: &ManArgs) -> Result<(), ToolError> {
     let Some(dir) = &args.dir else {
         let mut page = Vec::new();
@@ -75,7 +74,7 @@ pub(super) fn man(args: &ManArgs) -> Result<(), ToolError> {
     clap_mangen::generate_to(Cli::command(), dir).map_err(failed)
 }
 
-/// Prints what gRPC's clients are made of.
+/// Prints the `.proto` file that the broker was built from.
 pub(super) fn proto() -> Result<(), ToolError> {
     print(grpc::PROTO.as_bytes())
 }

@@ -1,6 +1,6 @@
 //! Client options before the command: `weir -b HOST topic list` is `weir topic list -b HOST`.
 //!
-//! Invariant: a command line on which no option stands before a command stays as it is.
+//! Invariant: a command line with no option before a subcommand is left unchanged.
 
 use std::ffi::{OsStr, OsString};
 
@@ -32,8 +32,8 @@ pub(super) struct GlobalArgs {
 const HEADING: &str = "Client options (before or after the command)";
 
 impl GlobalArgs {
-    /// One that was given without a tool that it could be for.
-    pub(super) fn without_command(&self) -> Option<&'static str> {
+    /// Returns a client option that is still at the top level, which means that no client command followed it.
+    pub(super) fn stray_option(&self) -> Option<&'static str> {
         let given = [
             ("--bootstrap-server", &self.bootstrap_server),
             ("--profile", &self.profile),
@@ -46,14 +46,14 @@ impl GlobalArgs {
     }
 }
 
-/// Moves options that stand between the names of a command to behind them, if the command has them.
-pub(super) fn behind_the_command(words: Vec<OsString>, root: &Command) -> Vec<OsString> {
+/// Moves options from before or between the subcommand names to after them, if the subcommand accepts them.
+pub(super) fn move_after_subcommand(words: Vec<OsString>, root: &Command) -> Vec<OsString> {
     let mut names: Vec<&OsStr> = Vec::new();
     let mut options: Vec<(&Arg, &[OsString])> = Vec::new();
     let (mut command, mut at) = (root, 1);
     while let Some(word) = words.get(at) {
         let text = word.to_str().unwrap_or_default();
-        if let Some((option, takes_next)) = option_of(text, root) {
+        if let Some((option, takes_next)) = find_option(text, root) {
             let end = (at + 1 + usize::from(takes_next)).min(words.len());
             options.push((option, &words[at..end]));
             at = end;
@@ -65,7 +65,7 @@ pub(super) fn behind_the_command(words: Vec<OsString>, root: &Command) -> Vec<Os
         }
     }
     let is_known = |(option, _): &(&Arg, _)| command.get_arguments().any(|arg| arg.get_id() == option.get_id());
-    // A command without colours needs not be told when to use them.
+    // Drop `--color` if the subcommand has no such option.
     options.retain(|option| is_known(option) || option.0.get_id() != "color");
     if names.is_empty() || !options.iter().all(is_known) {
         return words;
@@ -79,8 +79,9 @@ pub(super) fn behind_the_command(words: Vec<OsString>, root: &Command) -> Vec<Os
     all.map(OsStr::to_owned).collect()
 }
 
-/// The option that a word is, and whether its value is the next word. Only those that have one are looked for.
-fn option_of<'a>(word: &str, root: &'a Command) -> Option<(&'a Arg, bool)> {
+/// Returns the option that `word` names, and whether its value is the next word. Considers only options that take a
+/// value.
+fn find_option<'a>(word: &str, root: &'a Command) -> Option<(&'a Arg, bool)> {
     let mut options = root.get_arguments().filter(|arg| arg.get_action().takes_values());
     if let Some(long) = word.strip_prefix("--") {
         let name = long.split_once('=').map_or(long, |(name, _)| name);
@@ -88,25 +89,25 @@ fn option_of<'a>(word: &str, root: &'a Command) -> Option<(&'a Arg, bool)> {
     }
     let mut letters = word.strip_prefix('-')?.chars();
     let letter = letters.next()?;
-    let is_alone = letters.next().is_none();
-    Some((options.find(|arg| arg.get_short() == Some(letter))?, is_alone))
+    let takes_next = letters.next().is_none();
+    Some((options.find(|arg| arg.get_short() == Some(letter))?, takes_next))
 }
 
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
 
-    use super::behind_the_command;
+    use super::move_after_subcommand;
     use crate::Cli;
 
-    fn moved(line: &str) -> String {
+    fn reorder(line: &str) -> String {
         let words = line.split(' ').map(Into::into).collect();
-        let words = behind_the_command(words, &Cli::command());
+        let words = move_after_subcommand(words, &Cli::command());
         words.join(std::ffi::OsStr::new(" ")).into_string().unwrap()
     }
 
     #[test]
-    fn options_may_stand_before_the_command() {
+    fn moves_leading_options_after_subcommand() {
         for (line, expected) in [
             ("weir -b h:1 topic list", "weir topic list -b h:1"),
             (
@@ -120,12 +121,12 @@ mod tests {
                 "weir serve --data-dir d --listen h:1",
             ),
         ] {
-            assert_eq!(moved(line), expected);
+            assert_eq!(reorder(line), expected);
         }
     }
 
     #[test]
-    fn all_else_stays() {
+    fn leaves_other_command_lines_unchanged() {
         for line in [
             "weir",
             "weir --data-dir d",
@@ -140,7 +141,7 @@ mod tests {
             "weir --help topic",
             "weir -- topic list",
         ] {
-            assert_eq!(moved(line), line);
+            assert_eq!(reorder(line), line);
         }
     }
 }

@@ -20,9 +20,8 @@ use crate::cluster_args::ClusterArgs;
 use crate::error::{SECURITY_ADVICE, ToolError};
 use weir_config::HostPort;
 
-/// The most bytes of an answer.
-const MAX_BYTES: usize = 1 << 30;
-const SPEAKS_TLS: &str = "the listener uses TLS: set security.protocol to SSL or SASL_SSL";
+const MAX_RESPONSE_BYTES: usize = 1 << 30;
+const TLS_REQUIRED_HINT: &str = "the listener uses TLS: set security.protocol to SSL or SASL_SSL";
 
 /// The HTTP client of a cluster; uses the first broker that it can reach.
 pub(crate) struct HttpClient {
@@ -31,7 +30,6 @@ pub(crate) struct HttpClient {
     security: Settings,
 }
 
-/// A request.
 #[derive(Debug, Default)]
 pub(crate) struct HttpRequest {
     pub(crate) method: Method,
@@ -41,7 +39,6 @@ pub(crate) struct HttpRequest {
 }
 
 impl HttpRequest {
-    /// A GET request.
     pub(crate) fn get(path: String) -> Self {
         HttpRequest {
             path,
@@ -64,58 +61,58 @@ struct ErrorBody {
 
 impl HttpClient {
     pub(crate) fn new(cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let place = cluster.place()?;
+        let settings = cluster.settings()?;
         Ok(HttpClient {
-            brokers: place.bootstrap,
-            timeout: place.timeout,
-            security: place.security,
+            brokers: settings.bootstrap,
+            timeout: settings.timeout,
+            security: settings.security,
         })
     }
 
-    /// A client for this broker alone.
+    /// Restricts the client to one broker.
     pub(crate) fn at(self, broker: HostPort) -> Self {
         let brokers = vec![broker];
         HttpClient { brokers, ..self }
     }
 
-    /// Asks the first broker that can be reached.
-    pub(crate) async fn ask(&self, asked: HttpRequest) -> Result<HttpResponse, ToolError> {
-        let answer = async {
-            let response = self.begin(asked).await?;
+    /// Sends a request to the first reachable broker, and reads the whole response.
+    pub(crate) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, ToolError> {
+        let exchange = async {
+            let response = self.start_request(request).await?;
             let headers = response.headers().clone();
-            let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
+            let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_RESPONSE_BYTES).await;
             let body = body.map_err(|problem| ToolError::Failed(format!("the response was cut off: {problem}")))?;
             Ok(HttpResponse { headers, body })
         };
-        self.in_time(answer).await
+        self.with_timeout(exchange).await
     }
 
-    /// The same for an answer that goes on and on.
-    pub(crate) async fn listen(&self, asked: HttpRequest) -> Result<LineStream, ToolError> {
-        let response = self.in_time(self.begin(asked)).await?;
+    /// Sends a request and streams the response. The timeout covers only the headers.
+    pub(crate) async fn stream(&self, request: HttpRequest) -> Result<LineStream, ToolError> {
+        let response = self.with_timeout(self.start_request(request)).await?;
         Ok(LineStream {
             body: response.into_body(),
-            read: Vec::new(),
+            buffer: Vec::new(),
         })
     }
 
-    async fn in_time<T>(&self, answer: impl Future<Output = Result<T, ToolError>>) -> Result<T, ToolError> {
-        let late = || {
+    async fn with_timeout<T>(&self, result: impl Future<Output = Result<T, ToolError>>) -> Result<T, ToolError> {
+        let timed_out = || {
             ToolError::Failed(format!(
                 "no response within {} s: raise --timeout. Before retrying a write, check whether it was applied",
                 self.timeout.as_secs()
             ))
         };
-        let answer = tokio::time::timeout(self.timeout, answer).await;
-        answer.unwrap_or_else(|_| Err(late()))
+        let result = tokio::time::timeout(self.timeout, result).await;
+        result.unwrap_or_else(|_| Err(timed_out()))
     }
 
-    /// The head of the answer, unless it is a refusal.
-    async fn begin(&self, asked: HttpRequest) -> Result<Response<Incoming>, ToolError> {
+    /// Returns the response after its headers have arrived. An error status becomes an error.
+    async fn start_request(&self, request: HttpRequest) -> Result<Response<Incoming>, ToolError> {
         let mut problems = Vec::new();
         for broker in &self.brokers {
             match TcpStream::connect((broker.host.as_str(), broker.port)).await {
-                Ok(stream) => return send(stream, broker, &self.security, asked).await,
+                Ok(stream) => return send_on(stream, broker, &self.security, request).await,
                 Err(problem) => problems.push(format!("{broker}: {problem}")),
             }
         }
@@ -127,69 +124,71 @@ impl HttpClient {
     }
 }
 
-async fn send(
+async fn send_on(
     socket: TcpStream,
     broker: &HostPort,
     security: &Settings,
-    asked: HttpRequest,
+    outgoing: HttpRequest,
 ) -> Result<Response<Incoming>, ToolError> {
-    let not_in = |problem: &dyn Display| ToolError::Failed(format!("{broker}: {problem}\n  {SECURITY_ADVICE}"));
-    let no_http = |problem: hyper::Error| match tls::refusal(&problem) {
-        Some(refusal) => not_in(&refusal),
+    let auth_error = |problem: &dyn Display| ToolError::Failed(format!("{broker}: {problem}\n  {SECURITY_ADVICE}"));
+    let http_error = |problem: hyper::Error| match tls::refusal(&problem) {
+        Some(error) => auth_error(&error),
         None if problem.is_parse() && !security.has_tls() => {
-            not_in(&"the response is not HTTP; if the listener uses TLS, set security.protocol to SSL or SASL_SSL")
+            auth_error(&"the response is not HTTP; if the listener uses TLS, set security.protocol to SSL or SASL_SSL")
         }
         None => ToolError::Failed(format!(
             "{broker} did not respond over HTTP: {problem}\n  this command needs a Weir broker with http in weir.doors"
         )),
     };
-    let server = socket.peer_addr().map_err(|problem| not_in(&problem))?.ip();
+    let server = socket.peer_addr().map_err(|problem| auth_error(&problem))?.ip();
     let authorization = security
         .authorization(server)
         .await
-        .map_err(|problem| not_in(&problem))?;
+        .map_err(|problem| auth_error(&problem))?;
     let stream = security
         .secure(socket, &broker.host)
         .await
-        .map_err(|problem| not_in(&problem))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(no_http)?;
-    // It ends with the answer.
+        .map_err(|problem| auth_error(&problem))?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(http_error)?;
+    // The task ends after the response.
     let connection = tokio::spawn(connection);
     let mut request = Request::builder();
     if let Some(authorization) = authorization {
         request = request.header(header::AUTHORIZATION, authorization);
     }
     let mut request = request
-        .method(asked.method)
-        .uri(&asked.path)
+        .method(outgoing.method)
+        .uri(&outgoing.path)
         .header(header::HOST, broker.to_string())
-        .body(Body::from(asked.body))
+        .body(Body::from(outgoing.body))
         .map_err(|problem| ToolError::Failed(format!("cannot build the request: {problem}")))?;
-    request.headers_mut().extend(asked.headers);
+    request.headers_mut().extend(outgoing.headers);
     let response = match sender.send_request(request).await {
         Ok(response) => response,
-        // It has ended before the request, as when a certificate is refused, and knows why.
+        // The connection closed before the request was sent, as after a rejected certificate. Its task has the cause.
         Err(problem) if problem.is_canceled() => {
-            return Err(no_http(connection.await.ok().and_then(Result::err).unwrap_or(problem)));
+            return Err(http_error(
+                connection.await.ok().and_then(Result::err).unwrap_or(problem),
+            ));
         }
-        Err(problem) => return Err(no_http(problem)),
+        Err(problem) => return Err(http_error(problem)),
     };
     let status = response.status();
     if status.is_success() {
         return Ok(response);
     }
     if status == StatusCode::UNAUTHORIZED {
-        return Err(not_in(match security.sasl() {
+        return Err(auth_error(match security.sasl() {
             Some(_) => &"authentication failed: wrong user name, password or token",
             None => &"the listener requires authentication: set security.protocol to SASL_SSL or SASL_PLAINTEXT",
         }));
     }
-    let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
+    let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_RESPONSE_BYTES).await;
     let body = body.unwrap_or_default();
     Err(ToolError::Failed(match serde_json::from_slice::<ErrorBody>(&body) {
-        Ok(refusal) => refusal.message,
+        Ok(error) => error.message,
         Err(_) if !security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => {
-            return Err(not_in(&SPEAKS_TLS));
+            return Err(auth_error(&TLS_REQUIRED_HINT));
         }
         Err(_) => format!("{broker} responded with {status}"),
     }))
@@ -198,49 +197,46 @@ async fn send(
 /// A response that is read line by line.
 pub(crate) struct LineStream {
     body: Incoming,
-    read: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl LineStream {
-    /// Whether all was taken that has arrived.
+    /// Whether all data received so far has been consumed.
     pub(crate) fn is_drained(&self) -> bool {
-        self.read.is_empty()
+        self.buffer.is_empty()
     }
 
-    /// The next line, when it is there; nothing at the end.
+    /// Waits for the next line. Returns `None` at the end of the response.
     pub(crate) async fn next_line(&mut self) -> Result<Option<String>, ToolError> {
         loop {
-            if let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {
-                let line = self.read.drain(..=end).collect::<Vec<_>>();
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line = self.buffer.drain(..=end).collect::<Vec<_>>();
                 return Ok(Some(String::from_utf8_lossy(&line[..end]).into_owned()));
             }
             let frame = std::future::poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await;
             let Some(frame) = frame else { return Ok(None) };
             let frame = frame.map_err(|problem| ToolError::Failed(format!("the response was cut off: {problem}")))?;
-            self.read.extend(frame.into_data().unwrap_or_default());
+            self.buffer.extend(frame.into_data().unwrap_or_default());
         }
     }
 }
 
-/// The path of a table.
-pub(crate) fn table(name: &str) -> String {
-    format!("/kv/{}", escaped(name))
+pub(crate) fn table_path(name: &str) -> String {
+    format!("/kv/{}", url_encode(name))
 }
 
-/// The path of a row.
-pub(crate) fn row(table_name: &str, key: &str) -> Result<String, ToolError> {
+pub(crate) fn row_path(table_name: &str, key: &str) -> Result<String, ToolError> {
     match key {
         "" => Err(ToolError::Usage("the key must not be empty".to_owned())),
-        key => Ok(format!("{}/{}", table(table_name), escaped(key))),
+        key => Ok(format!("{}/{}", table_path(table_name), url_encode(key))),
     }
 }
 
-/// A text as it can stand in a path, or behind `?`.
-pub(crate) fn escaped(text: &str) -> String {
+/// Percent-encodes a path segment or query value.
+pub(crate) fn url_encode(text: &str) -> String {
     percent_encode(text.as_bytes(), NON_ALPHANUMERIC).to_string()
 }
 
-/// Whether an answer is JSON.
 pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     headers
         .get(header::CONTENT_TYPE)

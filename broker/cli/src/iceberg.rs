@@ -1,4 +1,4 @@
-//! `weir iceberg …`: a topic's records as an Apache Iceberg table.
+//! `weir iceberg`: exports a topic to an Apache Iceberg table.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -15,13 +15,12 @@ use tokio::time::MissedTickBehavior;
 
 use super::cluster_args::{ClusterArgs, block_on, existing_topic};
 use super::error::{ToolError, explain};
-use super::kv::snapshot::period;
+use super::kv::snapshot::parse_interval;
 use super::{dynamic_completion, signals};
 
-/// The most bytes of the records of one commit, which are all in memory.
+/// The upper bound for `--commit-bytes`. A commit's records are all held in memory.
 const MAX_COMMIT_BYTES: u64 = 1 << 30;
-/// So many new columns of a commit are named.
-const MAX_NAMED: usize = 20;
+const MAX_COLUMNS_SHOWN: usize = 20;
 
 /// Arguments of `weir iceberg`.
 #[derive(Debug, Args)]
@@ -48,7 +47,7 @@ struct AppendArgs {
     #[arg(long)]
     follow: bool,
     /// Commit interval for --follow: seconds, or 30m, 1h, 1d
-    #[arg(long, value_name = "TIME", value_parser = period, default_value = "5m", requires = "follow")]
+    #[arg(long, value_name = "TIME", value_parser = parse_interval, default_value = "5m", requires = "follow")]
     every: Duration,
     /// Which values are split into columns
     #[arg(long, value_enum, default_value = "any", value_name = "KIND")]
@@ -92,13 +91,12 @@ enum ValuesName {
     Bytes,
 }
 
-/// Runs `weir iceberg …`.
 pub(super) fn run(args: &IcebergArgs) -> Result<(), ToolError> {
     let IcebergCommand::Append(args) = &args.command;
     block_on(async {
         tokio::select! {
             biased;
-            () = signals::stopped() => match args.follow {
+            () = signals::shutdown_signal() => match args.follow {
                 true => Ok(()),
                 false => Err(ToolError::failed("interrupted\n  run the same command to resume")),
             },
@@ -107,30 +105,34 @@ pub(super) fn run(args: &IcebergArgs) -> Result<(), ToolError> {
     })
 }
 
-/// A first round that fails ends it, for then something was said wrongly. After that, what may pass is told and tried again.
+/// A failure in the first round is fatal, because it points to a wrong argument. Later transient errors are printed and
+/// retried.
 async fn append(args: &AppendArgs) -> Result<(), ToolError> {
-    let place = Location::named_reporting(&args.place, crate::confirm::warn).map_err(ToolError::usage)?;
+    let location = Location::named_reporting(&args.place, crate::confirm::warn).map_err(ToolError::usage)?;
     let options = args.options().map_err(ToolError::usage)?;
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.topic).await?;
-    let mut appender = Appender::new(cluster, &args.topic, place, options);
-    let mut times = tokio::time::interval(args.every);
-    times.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut appender = Appender::new(cluster, &args.topic, location, options);
+    let mut ticks = tokio::time::interval(args.every);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut newest = None;
     loop {
-        times.tick().await;
-        match appender.catch_up(|event| tell(args, event)).await {
+        ticks.tick().await;
+        match appender.catch_up(|event| report_event(args, event)).await {
             Ok(address) if newest.as_ref() == Some(&address) => {}
             Ok(address) => {
-                // It is done, whether anybody reads of it or not.
+                // The commit has succeeded, even if stdout is closed.
                 let _ = writeln!(std::io::stdout(), "{address}");
                 newest = Some(address);
             }
             Err(problem) if newest.is_some() && problem.may_pass() => {
                 let seconds = args.every.as_secs();
-                say(format!("weir: {}\n  retrying within {seconds} s", told(&problem)));
+                print_stderr(format!(
+                    "weir: {}\n  retrying within {seconds} s",
+                    error_message(&problem)
+                ));
             }
-            Err(problem) => return Err(ToolError::Failed(told(&problem))),
+            Err(problem) => return Err(ToolError::Failed(error_message(&problem))),
         }
         if !args.follow {
             return Ok(());
@@ -160,7 +162,7 @@ impl AppendArgs {
     }
 }
 
-fn tell(args: &AppendArgs, event: Event) {
+fn report_event(args: &AppendArgs, event: Event) {
     let Appended {
         version,
         records,
@@ -169,37 +171,37 @@ fn tell(args: &AppendArgs, event: Event) {
         mut columns,
     } = match event {
         Event::Gap(gap) => {
-            return say(format!(
+            return print_stderr(format!(
                 "weir: {gap} were deleted from the log: THEY ARE MISSING FROM THE TABLE"
             ));
         }
         Event::Appended(appended) => appended,
     };
-    let plural = if records == 1 { "" } else { "s" };
-    say(format!("appended {records} record{plural} as version {version}"));
-    if columns.len() > MAX_NAMED {
-        let more = columns.split_off(MAX_NAMED).len();
+    let suffix = if records == 1 { "" } else { "s" };
+    print_stderr(format!("appended {records} record{suffix} as version {version}"));
+    if columns.len() > MAX_COLUMNS_SHOWN {
+        let more = columns.split_off(MAX_COLUMNS_SHOWN).len();
         columns.push(format!("and {more} more"));
     }
     if !columns.is_empty() {
-        say(format!("  new columns: {}", columns.join(", ")));
+        print_stderr(format!("  new columns: {}", columns.join(", ")));
     }
     if misfits > 0 {
-        say(format!("  {misfits} with fields that fit no column: see _rest"));
+        print_stderr(format!("  {misfits} with fields that fit no column: see _rest"));
     }
     if opaque > 0 && !matches!(args.values, ValuesName::Bytes) {
-        say(format!("  {opaque} whose value has no fields: see _kafka_value"));
+        print_stderr(format!("  {opaque} whose value has no fields: see _kafka_value"));
     }
 }
 
-fn told(problem: &Error) -> String {
+fn error_message(problem: &Error) -> String {
     match problem {
         Error::Cluster(problem) => explain(problem),
         _ => problem.to_string(),
     }
 }
 
-fn say(line: impl Display) {
-    // Nobody may be reading.
+fn print_stderr(line: impl Display) {
+    // Ignore errors: stderr may be closed.
     let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -1,9 +1,9 @@
-//! Options of Apache Kafka's tools, which people type from habit: what to write here.
+//! Hints for users who type the options of Apache Kafka's tools.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Options of Kafka's tools, and what stands for them.
-const HABITS: [(&[&str], &str); 11] = [
+/// Options of Kafka's tools, with their Weir equivalents.
+const KAFKA_OPTION_HINTS: [(&[&str], &str); 11] = [
     (
         &["--topic"],
         "pass the topic without --topic, as in `weir topic create NAME` and `weir consume NAME`",
@@ -48,9 +48,9 @@ const HABITS: [(&[&str], &str); 11] = [
     (&["--broker-list", "--zookeeper"], "use --bootstrap-server HOST:PORT"),
 ];
 
-/// An error of the command line with a tip that helps: clap's own, to pass an unknown option as a value, would make a topic called
-/// `--topic`.
-pub(super) fn with_habits(mut error: clap::Error) -> clap::Error {
+/// Replaces clap's tip for an unknown option. Following that tip, to pass the option as a value, would create a topic
+/// named `--topic`.
+pub(super) fn with_kafka_hint(mut error: clap::Error) -> clap::Error {
     if error.kind() != ErrorKind::UnknownArgument {
         return error;
     }
@@ -58,10 +58,10 @@ pub(super) fn with_habits(mut error: clap::Error) -> clap::Error {
         return error;
     };
     let name = option.split('=').next().unwrap_or_default();
-    let known = HABITS.iter().find(|(options, _)| options.contains(&name));
+    let known = KAFKA_OPTION_HINTS.iter().find(|(options, _)| options.contains(&name));
     let tip = known.map(|(_, tip)| *tip);
-    let is_of_values = |value: &ContextValue| value.to_string().contains("as a value");
-    if tip.is_some() || error.get(ContextKind::Suggested).is_some_and(is_of_values) {
+    let is_value_tip = |value: &ContextValue| value.to_string().contains("as a value");
+    if tip.is_some() || error.get(ContextKind::Suggested).is_some_and(is_value_tip) {
         error.remove(ContextKind::Suggested);
     }
     if let Some(tip) = tip {

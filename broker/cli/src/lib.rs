@@ -1,10 +1,10 @@
-//! The command line: `weir`, which is `weir serve`, and its other commands.
+//! The command line: `weir` (the same as `weir serve`) and its other commands.
 //!
-//! Invariant: what the command line says about the broker becomes [`Assignment`](weir_config::Assignment)s and is
-//! checked where a file's values are; nothing is decided here.
+//! Invariant: broker flags become [`Assignment`](weir_config::Assignment)s and are validated by the same code as values
+//! from a file; nothing is decided here.
 //!
-//! Each command is a room of its own; what the tools share is [`output`] (one value, printed as table, JSON or YAML),
-//! [`error`] (exit statuses, and what to do) and [`cluster_args`] (which cluster).
+//! Each command has its own module. They share [`output`] (prints a value as a table, JSON or YAML), [`error`] (exit
+//! statuses and hints) and [`cluster_args`] (connection options).
 
 #![forbid(unsafe_code)]
 
@@ -70,7 +70,7 @@ use clap_complete::CompleteEnv;
 
 use cluster_args::block_on;
 use global_options::GlobalArgs;
-use kafka_options::with_habits;
+use kafka_options::with_kafka_hint;
 
 pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};
@@ -101,7 +101,7 @@ pub use transaction::TransactionArgs;
 pub use user::UserArgs;
 pub use view::ViewArgs;
 
-/// Said at the end of every help.
+/// The footer of every help page.
 const EXIT_STATUS: &str = "Exit status: 0 on success, 1 on failure, 2 on a usage error.";
 
 /// A Kafka-compatible broker in which a topic can also be a table, with client commands for Weir and Apache Kafka.
@@ -193,22 +193,22 @@ pub enum Command {
 }
 
 impl Cli {
-    /// The command line of this process. Where it is wrong, or help or a shell's completion is asked for, the process ends.
+    /// Parses this process's arguments. Exits on a usage error, and after printing help or shell completions.
     pub fn of_process() -> Self {
         CompleteEnv::with_factory(Cli::command)
-            .var(dynamic_completion::VARIABLE)
+            .var(dynamic_completion::COMPLETE_VAR)
             .complete();
         Cli::read(std::env::args_os().collect()).unwrap_or_else(|problem| problem.exit())
     }
 
-    /// Reads a command line, the program's name first.
+    /// Parses a command line that starts with the program name.
     pub fn read(words: Vec<OsString>) -> Result<Self, clap::Error> {
         let command = Cli::command();
-        let words = global_options::behind_the_command(words, &command);
-        let mut command = environment::that_count(command, &words, |name| std::env::var_os(name));
-        let matches = command.try_get_matches_from_mut(words).map_err(with_habits)?;
+        let words = global_options::move_after_subcommand(words, &command);
+        let mut command = environment::filter_env(command, &words, |name| std::env::var_os(name));
+        let matches = command.try_get_matches_from_mut(words).map_err(with_kafka_hint)?;
         let cli = Cli::from_arg_matches(&matches).map_err(|problem| problem.format(&mut command))?;
-        match cli.leading.without_command() {
+        match cli.leading.stray_option() {
             Some(option) if cli.command.is_none() => Err(command.error(
                 ErrorKind::MissingSubcommand,
                 format!("{option} requires a client command, as in `weir topic list {option} …`"),
@@ -217,7 +217,7 @@ impl Cli {
         }
     }
 
-    /// The command; serving, where none was named.
+    /// Returns the subcommand, or `serve` if none was given.
     pub fn into_command(self) -> Command {
         self.command.unwrap_or_else(|| Command::Serve(Box::new(self.serve)))
     }

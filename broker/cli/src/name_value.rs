@@ -1,11 +1,9 @@
 //! `NAME=VALUE` arguments.
 
-/// A name and its value.
+/// An argument, split at the first `=`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NameValue {
-    /// Before the first `=`.
     pub name: String,
-    /// What is behind it.
     pub value: String,
 }
 

@@ -1,11 +1,10 @@
-//! What became of each of several things that a command was told to do.
+//! Per-item results of a command that acts on several resources.
 
 use serde::Serialize;
 
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report};
 
-/// What became of one.
 #[derive(Debug, Serialize)]
 pub(super) struct Outcome {
     name: String,
@@ -16,7 +15,6 @@ pub(super) struct Outcome {
     error: Option<String>,
 }
 
-/// What became of all.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct Outcomes {
@@ -28,7 +26,6 @@ pub(super) struct Outcomes {
 }
 
 impl Outcome {
-    /// It was done.
     pub(super) fn done(name: &str) -> Self {
         Outcome {
             name: name.to_owned(),
@@ -38,7 +35,7 @@ impl Outcome {
         }
     }
 
-    /// There was nothing to do, which is fine.
+    /// There was nothing to do. Not a failure.
     pub(super) fn skipped(name: &str, note: &str) -> Self {
         Outcome {
             note: Some(note.to_owned()),
@@ -47,7 +44,6 @@ impl Outcome {
         }
     }
 
-    /// It was not done.
     pub(super) fn failed(name: &str, error: String) -> Self {
         Outcome {
             error: Some(error),
@@ -58,7 +54,7 @@ impl Outcome {
 }
 
 impl Outcomes {
-    /// None yet, of things called `what` that are to be `done`.
+    /// `what` is the resource type, such as "topic"; `done` is the label for success, such as "deleted".
     pub(super) fn new(what: &'static str, done: &'static str) -> Self {
         Outcomes {
             outcomes: Vec::new(),
@@ -67,12 +63,11 @@ impl Outcomes {
         }
     }
 
-    /// One more.
     pub(super) fn push(&mut self, outcome: Outcome) {
         self.outcomes.push(outcome);
     }
 
-    /// Prints them; a failure if one failed.
+    /// Prints the results. Fails if any item failed.
     pub(super) fn show(self, output: &OutputArgs) -> Result<(), ToolError> {
         output.show(&self)?;
         ToolError::reported_if(self.outcomes.iter().any(|outcome| outcome.error.is_some()))

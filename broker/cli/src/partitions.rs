@@ -1,4 +1,4 @@
-//! Partitions as they are named on the command line, and their offsets.
+//! Parses partition arguments, and fetches partition offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,8 @@ use super::output::OutputArgs;
 use client::admin::{Disks, OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster, ErrorCode};
 
-/// The partitions of `TOPIC` or `TOPIC:0,2`, of each topic given; each once, in order.
-pub(super) async fn named_partitions(cluster: &Cluster, topics: &[String]) -> Result<Vec<TopicPartition>, ToolError> {
+/// Resolves `TOPIC` and `TOPIC:0,2` arguments to a sorted list of distinct partitions.
+pub(super) async fn resolve_partitions(cluster: &Cluster, topics: &[String]) -> Result<Vec<TopicPartition>, ToolError> {
     let mut partitions = Vec::new();
     for text in topics {
         let name = text.split_once(':').map_or(text.as_str(), |(name, _)| name);
@@ -32,19 +32,19 @@ pub(super) async fn named_partitions(cluster: &Cluster, topics: &[String]) -> Re
     Ok(partitions)
 }
 
-/// The offsets of those partitions that tell them now. Why others do not is told on the side: a description without some
-/// offsets is better than none.
-pub(super) async fn offsets_at_hand(
+/// Fetches offsets without retrying. Partitions that fail are reported on stderr and omitted, because partial output is
+/// better than none.
+pub(super) async fn available_offsets(
     cluster: &Cluster,
     partitions: &[TopicPartition],
     spec: OffsetSpec,
     output: &OutputArgs,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
-    let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let specs: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
     let mut offsets = BTreeMap::new();
     let mut problems = BTreeSet::new();
     let mut troubles = None;
-    for (partition, offset) in cluster.offsets_at_hand(&asked).await? {
+    for (partition, offset) in cluster.offsets_at_hand(&specs).await? {
         let problem = match offset {
             Ok(offset) => {
                 offsets.extend(offset.map(|offset| (partition, offset)));
@@ -53,7 +53,7 @@ pub(super) async fn offsets_at_hand(
             Err(problem) => problem,
         };
         if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && troubles.is_none() {
-            // Who cannot say more leaves it at the error.
+            // If no details are available, report the original error.
             troubles = Some(cluster.disks().await.unwrap_or_default().troubles);
         }
         let trouble = troubles.as_ref().and_then(|troubles| troubles.get(&partition));
@@ -67,16 +67,16 @@ pub(super) async fn offsets_at_hand(
         problems.insert(explain(&problem));
     }
     for problem in problems {
-        output.tell(&format!("weir: {problem}"));
+        output.note(&format!("weir: {problem}"));
     }
     Ok(offsets)
 }
 
-/// Tells of brokers that say nothing of their disks, for which sizes are missing.
-pub(super) fn tell_silent(disks: &Disks, output: &OutputArgs) {
+/// Warns about brokers that did not describe their log directories, so that sizes are missing.
+pub(super) fn warn_missing_sizes(disks: &Disks, output: &OutputArgs) {
     let problems: BTreeSet<String> = disks.silent.iter().map(|(_, problem)| explain(problem)).collect();
     for problem in problems {
-        output.tell(&format!("weir: {problem}"));
+        output.note(&format!("weir: {problem}"));
     }
 }
 

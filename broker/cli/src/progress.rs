@@ -1,4 +1,4 @@
-//! How far a command has come, on a terminal; nothing elsewhere.
+//! A progress bar, shown only if stderr is a terminal.
 
 use std::fmt::Write;
 use std::io::IsTerminal;
@@ -8,20 +8,18 @@ use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressState, Prog
 
 use super::output::human_bytes;
 
-/// Times a second that it is drawn, at most.
-const HERTZ: u8 = 5;
+const REFRESH_HZ: u8 = 5;
 
-/// How far a command has come.
 pub(super) struct Progress {
     bar: ProgressBar,
 }
 
 impl Progress {
-    /// Of so many records, if that is known. Hidden where the output goes to the same terminal.
-    pub(super) fn records(total: Option<u64>, is_wanted: bool) -> Self {
-        let is_shown = is_wanted && std::io::stderr().is_terminal();
+    /// Counts records, up to `total` if it is known. Hidden unless `is_enabled`.
+    pub(super) fn records(total: Option<u64>, is_enabled: bool) -> Self {
+        let is_shown = is_enabled && std::io::stderr().is_terminal();
         let target = if is_shown {
-            ProgressDrawTarget::stderr_with_hz(HERTZ)
+            ProgressDrawTarget::stderr_with_hz(REFRESH_HZ)
         } else {
             ProgressDrawTarget::hidden()
         };
@@ -32,7 +30,7 @@ impl Progress {
         };
         let style = ProgressStyle::with_template(template).expect("the templates above are well-formed");
         let rate = |state: &ProgressState, text: &mut dyn Write| {
-            // A text takes whatever is written.
+            // Writing to a string cannot fail.
             let _ = write!(text, "{}", HumanCount(state.per_sec() as u64));
         };
         bar.set_style(style.with_key("rate", rate));
@@ -42,7 +40,7 @@ impl Progress {
         Progress { bar }
     }
 
-    /// So many records, of so many bytes, are done.
+    /// Sets the totals processed so far.
     pub(super) fn set(&self, records: u64, bytes: u64) {
         if !self.bar.is_hidden() {
             self.bar.set_position(records);

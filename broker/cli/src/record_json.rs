@@ -1,6 +1,6 @@
-//! Records as JSON, one object a line: what `weir consume --output json` writes and `weir produce --input json` reads.
+//! The JSON form of records, written by `weir consume --output json` and read by `weir produce --input json`.
 //!
-//! Bytes that are UTF-8 stand as a string, others as `{"base64": "…"}`, null as null.
+//! UTF-8 bytes are encoded as a string, other bytes as `{"base64": "…"}`, and null as null.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use client::produce::NewRecord;
 
-/// Times that are taken for seconds: from 1973 to 5138 as such, and in ms a few days of 1970 to 1973.
-const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
+/// Timestamps that are probably in seconds: the years 1973 to 5138, which as milliseconds would be 1970 to 1973.
+const LIKELY_SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 
 /// Bytes of a key, value or header.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,16 +21,15 @@ const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
     expecting = "a key, value or header must be a string, {\"base64\": \"…\"} or null"
 )]
 pub(super) enum Text {
-    /// UTF-8.
+    /// Valid UTF-8.
     Plain(String),
-    /// Anything else.
+    /// Bytes that are not valid UTF-8.
     Encoded {
         /// In standard base64.
         base64: String,
     },
 }
 
-/// A header.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Header {
@@ -38,7 +37,7 @@ pub(super) struct Header {
     pub(super) value: Option<Text>,
 }
 
-/// A record that was read.
+/// A consumed record.
 #[derive(Debug, Serialize)]
 pub(super) struct RecordJson<'a> {
     pub(super) topic: &'a str,
@@ -52,8 +51,8 @@ pub(super) struct RecordJson<'a> {
     pub(super) headers: Vec<Header>,
 }
 
-/// A record to be sent; where the line's record stood is left aside. A field of another name is refused: it may be the
-/// value, misspelt, and a record without one deletes what has its key.
+/// A record to produce. Its original topic, partition and offset are ignored. Unknown fields are rejected, because a
+/// misspelled `value` would turn the record into a tombstone.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct NewRecordJson {
@@ -72,7 +71,6 @@ pub(super) struct NewRecordJson {
 }
 
 impl Text {
-    /// For bytes.
     pub(super) fn of(bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Text::Plain(text.to_owned()),
@@ -100,22 +98,25 @@ fn milliseconds<'de, D: serde::Deserializer<'de>>(source: D) -> Result<Option<i6
     Option::deserialize(source).map_err(wrong)
 }
 
-/// A line as a record; the time of a line without one is `now_ms`.
+/// Parses one JSON record. The timestamp defaults to `now_ms`.
 pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<NewRecord, String> {
-    // A list would be taken for the fields in their order.
+    // Serde would also accept an array of the fields in order.
     if !line.trim_ascii_start().starts_with(b"{") {
         return Err("expected an object".to_owned());
     }
     let record: NewRecordJson = serde_json::from_slice(line).map_err(|problem| match problem.to_string() {
-        // An object that is itself what is to be sent.
+        // The user probably wants to send the object itself as the value.
         text if text.starts_with("unknown field") => {
             format!("{text}; to send each line as a value, omit --input json")
         }
         text => text,
     })?;
-    // What these tools have written is a time in ms, however odd.
-    let is_of_people = record.timestamp_type.is_none();
-    if let Some(time) = record.timestamp.filter(|time| is_of_people && SECONDS.contains(time)) {
+    // Only `weir consume` writes `timestamp_type`, and its timestamps are always in ms.
+    let is_custom = record.timestamp_type.is_none();
+    if let Some(time) = record
+        .timestamp
+        .filter(|time| is_custom && LIKELY_SECONDS.contains(time))
+    {
         return Err(format!(
             "timestamps are in ms since 1970, so {time} would be in the 1970s: use {time}000 if it is in seconds"
         ));
@@ -138,7 +139,7 @@ mod tests {
     use super::{Header, RecordJson, Text, parse};
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn records_round_trip_and_invalid_json_is_rejected() {
         let written = RecordJson {
             topic: "t",
             partition: 0,

@@ -1,4 +1,4 @@
-//! `weir serve`: its arguments, and how they and the file become a configuration.
+//! `weir serve`: builds the broker configuration from flags, the environment and files.
 
 use std::ffi::OsString;
 use std::io::{self, Read};
@@ -14,10 +14,10 @@ use weir_config::{
     Assignment, BrokerConfig, ConfigError, HostPort, Origin, Problems, environment, java_properties, references, vendor,
 };
 
-/// Bytes of a configuration file that are read at most.
+/// The maximum size of a configuration file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// A line, variable or flag.
+/// One setting, parsed from a file, an environment variable or a flag.
 type Parsed = Result<Assignment, ConfigError>;
 
 /// Arguments of `weir serve`.
@@ -93,30 +93,22 @@ pub enum LogFormat {
     Json,
 }
 
-/// Why there is no configuration.
+/// An error from loading the configuration.
 #[derive(Debug, Error)]
 pub enum LoadError {
     /// The file cannot be read.
     #[error("cannot read the configuration file {}: {source}", .path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// The file is too large to be one.
+    Read { path: PathBuf, source: io::Error },
+    /// The file is too large to be a configuration file.
     #[error("{} has more than {MAX_FILE_BYTES} bytes: --config expects a properties file", .path.display())]
-    TooLarge {
-        /// The file.
-        path: PathBuf,
-    },
-    /// It, or the command line, says something wrong.
+    TooLarge { path: PathBuf },
+    /// The file, the environment or the command line has invalid settings.
     #[error(transparent)]
     Config(#[from] Problems),
 }
 
 impl ServeArgs {
-    /// Reads the file, if one is named, and puts the environment and the command line over it. `host_name` as in
+    /// Loads the configuration files, then applies the environment and the command line on top. `host_name` is as in
     /// [`BrokerConfig::new`].
     pub fn load(&self, host_name: &str) -> Result<BrokerConfig, LoadError> {
         let (files, overrides) = (self.file_layers()?, self.override_layers());
@@ -124,15 +116,21 @@ impl ServeArgs {
             let assignments: Result<Vec<_>, _> = files.iter().chain(&overrides).cloned().collect();
             let mut assignments = assignments.ok()?;
             assignments.retain(|it| !environment::is_respelled(it));
-            let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
-            let config = BrokerConfig::at_start(references::resolve(assignments, &Machine), Vec::new(), host_name);
+            let reloadable = Reloadable::new(&assignments, Arc::new(HostEnv));
+            let config = BrokerConfig::at_start(references::resolve(assignments, &HostEnv), Vec::new(), host_name);
             Some(config.ok()?.with_reloadable(reloadable))
         };
-        vendor::fallback::choose(self.interpret(&files, &overrides, host_name), explicit)
+        vendor::fallback::choose(self.vendor_config(&files, &overrides, host_name), explicit)
     }
 
-    /// The configuration with vendor settings: a mounted file, and what is derived from the environment.
-    fn interpret(&self, files: &[Parsed], overrides: &[Parsed], host_name: &str) -> Result<BrokerConfig, LoadError> {
+    /// Builds the configuration including the conventions of Kafka images: a mounted file, and settings derived from
+    /// the environment.
+    fn vendor_config(
+        &self,
+        files: &[Parsed],
+        overrides: &[Parsed],
+        host_name: &str,
+    ) -> Result<BrokerConfig, LoadError> {
         let mounted = match self.mounted_file()? {
             Some(path) => file_assignments(path, &read(path)?),
             None => Vec::new(),
@@ -145,9 +143,9 @@ impl ServeArgs {
             }
         }
         problems.extend(references::of_unsupported_providers(&assignments));
-        let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
-        let assignments = references::resolve(assignments, &Machine);
-        let completed = vendor::complete(assignments.clone(), &Machine, self.kafka_env);
+        let reloadable = Reloadable::new(&assignments, Arc::new(HostEnv));
+        let assignments = references::resolve(assignments, &HostEnv);
+        let completed = vendor::complete(assignments.clone(), &HostEnv, self.kafka_env);
         let has_vendor_settings = !mounted.is_empty()
             || completed.assignments != assignments
             || assignments.iter().any(environment::is_respelled);
@@ -185,13 +183,14 @@ impl ServeArgs {
         if self.ephemeral.is_some() {
             layers.extend(ephemeral_defaults().map(Ok));
         }
-        let set = |text: &String| set_assignment(text).and_then(|set| self.keeps_no_data(set));
+        let set = |text: &String| set_assignment(text).and_then(|set| self.check_ephemeral(set));
         layers.extend(self.set.iter().map(set));
         layers.extend(self.flag_assignments());
         layers
     }
 
-    /// A file that is mounted where a Kafka image expects it. It stands in for `--config` if that sets nothing, as in Weir's image.
+    /// Returns a file that is mounted where a Kafka image expects it. It is used only if `--config` is absent or empty,
+    /// as in Weir's image.
     fn mounted_file(&self) -> Result<Option<&'static Path>, LoadError> {
         let mut paths = vendor::MOUNTED_FILES.into_iter().map(Path::new);
         let mounted = paths.find(|path| self.kafka_env && path.exists());
@@ -201,7 +200,7 @@ impl ServeArgs {
         }
     }
 
-    /// The same, with the data in `dir`.
+    /// Returns a copy with `--data-dir` set to `dir`.
     pub fn in_dir(&self, dir: PathBuf) -> Self {
         ServeArgs {
             data_dir: Some(dir),
@@ -209,8 +208,8 @@ impl ServeArgs {
         }
     }
 
-    /// Refuses a data directory beside `--ephemeral`.
-    fn keeps_no_data(&self, set: Assignment) -> Result<Assignment, ConfigError> {
+    /// Rejects `--set log.dirs` together with `--ephemeral`.
+    fn check_ephemeral(&self, set: Assignment) -> Result<Assignment, ConfigError> {
         if self.ephemeral.is_none() || !["log.dir", "log.dirs"].contains(&set.name.as_str()) {
             return Ok(set);
         }
@@ -285,10 +284,10 @@ fn set_assignment(text: &str) -> Result<Assignment, ConfigError> {
     }
 }
 
-/// This machine, as references in values see it.
-struct Machine;
+/// Resolves references in config values from this host's environment and files.
+struct HostEnv;
 
-impl Outside for Machine {
+impl Outside for HostEnv {
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
     }
@@ -298,8 +297,7 @@ impl Outside for Machine {
     }
 }
 
-/// What `--ephemeral` means where nothing else is said: free ports on the loopback, and groups whose first member does not
-/// wait for others.
+/// The defaults for `--ephemeral`, such as free loopback ports and no initial rebalance delay.
 fn ephemeral_defaults() -> impl Iterator<Item = Assignment> {
     let defaults = [
         ("listeners", "PLAINTEXT://127.0.0.1:0"),
@@ -316,19 +314,19 @@ fn ephemeral_defaults() -> impl Iterator<Item = Assignment> {
     })
 }
 
-/// The name of this host as Kafka tells it to clients: with its domain, where `/etc/hosts` has that.
+/// The host name to advertise, as in Kafka: fully qualified if `/etc/hosts` has the domain.
 pub fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if name.is_empty() {
         return "localhost".to_owned();
     }
     let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
-    with_domain(&name, &hosts).unwrap_or(name)
+    qualified_name(&name, &hosts).unwrap_or(name)
 }
 
-/// The longer name in a line of `/etc/hosts` that has the short one.
-fn with_domain(name: &str, hosts: &str) -> Option<String> {
-    let is_longer = |other: &&str| other.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
+/// Finds the fully qualified name on the line of `/etc/hosts` that lists `name`.
+fn qualified_name(name: &str, hosts: &str) -> Option<String> {
+    let is_qualified = |other: &&str| other.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
     hosts
         .lines()
         .find_map(|line| {
@@ -337,7 +335,7 @@ fn with_domain(name: &str, hosts: &str) -> Option<String> {
             names
                 .clone()
                 .any(|other| other == name)
-                .then(|| names.find(is_longer))?
+                .then(|| names.find(is_qualified))?
         })
         .map(str::to_owned)
 }
@@ -346,7 +344,7 @@ fn address(text: &str) -> Result<HostPort, String> {
     text.parse::<HostPort>().map_err(|problem| problem.to_string())
 }
 
-/// A path as the value of `log.dirs`, which is a list of texts.
+/// Converts a path to a value for `log.dirs`, which is a comma-separated list.
 fn path_text(path: &Path) -> Result<String, ConfigError> {
     match path.to_str() {
         Some(text) if !text.contains(',') && text.trim() == text && !text.is_empty() => Ok(text.to_owned()),
@@ -395,17 +393,17 @@ fn file_assignments(path: &Path, bytes: &[u8]) -> Vec<Result<Assignment, ConfigE
 
 #[cfg(test)]
 mod tests {
-    use super::with_domain;
+    use super::qualified_name;
 
     #[test]
-    fn a_host_is_called_by_its_whole_name() {
+    fn finds_qualified_host_name_in_etc_hosts() {
         let pod = "127.0.0.1\tlocalhost\n10.0.0.7\tkafka-0.kafka.default.svc.cluster.local\tkafka-0\n";
         assert_eq!(
-            with_domain("kafka-0", pod).as_deref(),
+            qualified_name("kafka-0", pod).as_deref(),
             Some("kafka-0.kafka.default.svc.cluster.local")
         );
         assert_eq!(
-            with_domain("db1", "127.0.1.1 db1.example.com db1 # db1.old").as_deref(),
+            qualified_name("db1", "127.0.1.1 db1.example.com db1 # db1.old").as_deref(),
             Some("db1.example.com")
         );
         for without in [
@@ -414,7 +412,7 @@ mod tests {
             "# 10.0.0.1 db1.example.com db1",
             "",
         ] {
-            assert_eq!(with_domain("db1", without), None, "{without}");
+            assert_eq!(qualified_name("db1", without), None, "{without}");
         }
     }
 }

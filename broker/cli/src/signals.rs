@@ -1,12 +1,12 @@
-//! Being told to stop, where there is something to do before.
+//! Signal handling for commands that clean up before they exit.
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::sighup;
 
-/// Ends at Ctrl-C, at SIGTERM, and when the terminal is closed (not under `nohup`). They do not end the process by themselves
-/// then.
-pub(super) async fn stopped() {
+/// Completes on Ctrl-C, SIGTERM or SIGHUP (except under `nohup`). After the first poll, these signals no longer kill
+/// the process.
+pub(super) async fn shutdown_signal() {
     let hang_up = async {
         match sighup::is_ignored() {
             true => std::future::pending().await,
@@ -23,7 +23,7 @@ pub(super) async fn stopped() {
 async fn received(kind: SignalKind) {
     match signal(kind) {
         Ok(mut signals) => drop(signals.recv().await),
-        // Then it ends the process, as ever.
+        // Without a handler, the signal keeps its default action.
         Err(_) => std::future::pending().await,
     }
 }

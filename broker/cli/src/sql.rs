@@ -1,4 +1,4 @@
-//! `weir sql`: one query, over HTTP at the address of the brokers.
+//! `weir sql`: runs one query over HTTP on the brokers' client port.
 
 use std::io::{self, BufWriter, Write};
 
@@ -12,7 +12,7 @@ use super::error::ToolError;
 use super::http_client::{HttpClient, HttpRequest};
 use super::output::{Cell, Format, OutputArgs, Page, Report};
 
-const NUMBERS: [&str; 6] = ["smallint", "integer", "bigint", "real", "double precision", "numeric"];
+const NUMERIC_TYPES: [&str; 6] = ["smallint", "integer", "bigint", "real", "double precision", "numeric"];
 
 /// Arguments of `weir sql`.
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ pub(super) enum RowFormat {
     Csv,
 }
 
-/// An answer as the HTTP API gives it. Values stay as they are written, so that numbers keep all their digits.
+/// The response to `POST /sql`. Values stay raw JSON, so that numbers keep their precision.
 #[derive(Serialize, Deserialize)]
 struct QueryResponse<'a> {
     columns: Vec<Column>,
@@ -52,42 +52,41 @@ struct Column {
     kind: String,
 }
 
-/// Runs `weir sql`.
 pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
     let query = match args.query.as_str() {
         "-" => io::read_to_string(io::stdin()),
         query => Ok(query.to_owned()),
     };
     let query = query.map_err(|problem| ToolError::Failed(format!("cannot read the query: {problem}")))?;
-    block_on(async { ask(&HttpClient::new(&args.cluster)?, query, args.output).await })
+    block_on(async { run_query(&HttpClient::new(&args.cluster)?, query, args.output).await })
 }
 
-/// Asks, and prints the answer.
-pub(super) async fn ask(http: &HttpClient, query: String, output: RowFormat) -> Result<(), ToolError> {
-    let asked = HttpRequest {
+/// Runs a query and prints its result.
+pub(super) async fn run_query(http: &HttpClient, query: String, output: RowFormat) -> Result<(), ToolError> {
+    let request = HttpRequest {
         method: Method::POST,
         path: "/sql".to_owned(),
         body: query.into(),
         ..HttpRequest::default()
     };
-    let body = http.ask(asked).await?.body;
+    let body = http.send(request).await?.body;
 
-    let answer = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(ToolError::undecodable);
+    let decode = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(ToolError::undecodable);
     match output {
-        RowFormat::Table => OutputArgs::of(Format::Table).show(&answer()?),
+        RowFormat::Table => OutputArgs::of(Format::Table).show(&decode()?),
         RowFormat::Json => io::stdout().write_all(&body).map_err(ToolError::from_output),
-        RowFormat::Csv => answer()?.write_csv().map_err(ToolError::from_output),
+        RowFormat::Csv => decode()?.write_csv().map_err(ToolError::from_output),
     }
 }
 
 impl QueryResponse<'_> {
     fn write_csv(&self) -> io::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
-        let names: Vec<_> = self.columns.iter().map(|column| field(&column.name)).collect();
+        let names: Vec<_> = self.columns.iter().map(|column| csv_field(&column.name)).collect();
         writeln!(out, "{}", names.join(","))?;
         for row in &self.rows {
             let fields = row.iter().map(|value| match text(value) {
-                Some(text) if value.get().starts_with('"') => field(&text),
+                Some(text) if value.get().starts_with('"') => csv_field(&text),
                 other => other.unwrap_or_default(),
             });
             writeln!(out, "{}", fields.collect::<Vec<_>>().join(","))?;
@@ -98,12 +97,12 @@ impl QueryResponse<'_> {
 
 impl Report for QueryResponse<'_> {
     fn draw(&self, page: &mut Page) {
-        let head = |Column { name, kind }: &Column| match NUMBERS.contains(&kind.as_str()) {
+        let head = |Column { name, kind }: &Column| match NUMERIC_TYPES.contains(&kind.as_str()) {
             true => format!(">{name}"),
             false => name.clone(),
         };
         let heads: Vec<_> = self.columns.iter().map(head).collect();
-        let cells = |row: &Vec<&RawValue>| row.iter().map(|value| Cell::some(text(value))).collect();
+        let cells = |row: &Vec<&RawValue>| row.iter().map(|value| Cell::or_dash(text(value))).collect();
         let heads: Vec<_> = heads.iter().map(String::as_str).collect();
         page.table(&heads, self.rows.iter().map(cells).collect());
         if self.rows.is_empty() {
@@ -112,13 +111,13 @@ impl Report for QueryResponse<'_> {
     }
 }
 
-/// A value for people; nothing for NULL.
+/// Returns a value as text, or `None` for NULL.
 fn text(value: &RawValue) -> Option<String> {
     serde_json::from_str(value.get()).unwrap_or_else(|_| Some(value.get().to_owned()))
 }
 
-/// A text in CSV. One that a spreadsheet would take for a formula gets `'` before it.
-fn field(text: &str) -> String {
+/// Quotes a CSV field if needed. Prepends `'` if a spreadsheet would read it as a formula.
+fn csv_field(text: &str) -> String {
     let guard = if files::needs_guard(text.as_bytes()) { "'" } else { "" };
     match text.is_empty() || text.contains([',', '"', '\n', '\r']) {
         true => format!("\"{guard}{}\"", text.replace('"', "\"\"")),

@@ -23,12 +23,12 @@ fn address(text: &str) -> HostPort {
 }
 
 #[test]
-fn the_command_line_is_consistent() {
+fn clap_definition_is_valid() {
     Cli::command().debug_assert();
 }
 
 #[test]
-fn weir_alone_is_weir_serve() {
+fn default_command_is_serve() {
     for args in [&[][..], &["serve"]] {
         let config = serve(args).load("h").unwrap();
         assert_eq!(config.listeners.first().listen, address("127.0.0.1:9092"));
@@ -38,7 +38,7 @@ fn weir_alone_is_weir_serve() {
 }
 
 #[test]
-fn a_packages_defaults_hold_where_nothing_else_is_said() {
+fn defaults_file_has_lowest_precedence() {
     let write = |text: &str| {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text).unwrap();
@@ -75,7 +75,7 @@ fn a_packages_defaults_hold_where_nothing_else_is_said() {
 }
 
 #[test]
-fn flags_become_properties_and_win() {
+fn flags_override_config_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text =
         "log.dirs=/from/file\nlisteners=PLAINTEXT://1.2.3.4:1\nnum.partitions=2\n default.replication.factor : 2\n";
@@ -121,7 +121,7 @@ fn flags_become_properties_and_win() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_a_sentence() {
+fn invalid_settings_have_descriptive_errors() {
     let said = |args: &[&str]| serve(args).load("h").unwrap_err().to_string();
     assert_eq!(said(&["--set", "x"]), "--set: \"x\" is not key=value");
     assert_eq!(
@@ -144,7 +144,7 @@ fn what_is_wrong_is_said_in_a_sentence() {
 }
 
 #[test]
-fn logs_are_repaired_only_with_consent() {
+fn log_repair_requires_accept_loss() {
     let Command::Log(log) = command(&["log", "verify", "/d"]) else {
         panic!("not log")
     };
@@ -157,15 +157,15 @@ fn logs_are_repaired_only_with_consent() {
 }
 
 #[test]
-fn the_version_is_told() {
+fn version_flag_prints_package_version() {
     let version = Cli::try_parse_from(["weir", "--version"]).unwrap_err().to_string();
     assert_eq!(version.trim(), concat!("weir ", env!("CARGO_PKG_VERSION")));
     assert!(!host_name().is_empty());
 }
 
-/// Whatever was typed once goes on working: a line with each option of each command of an earlier release.
+/// Backward compatibility: `released.txt` uses every option of every command of an earlier release.
 #[test]
-fn released_command_lines_are_still_read() {
+fn command_lines_of_earlier_releases_still_parse() {
     for line in include_str!("released.txt").lines() {
         let words = line.split(' ').map(Into::into).collect();
         if let Err(problem) = Cli::read(words) {
@@ -175,7 +175,7 @@ fn released_command_lines_are_still_read() {
 }
 
 #[test]
-fn options_for_tools_need_one() {
+fn client_options_require_client_command() {
     let said = |line: &str| {
         Cli::read(line.split(' ').map(Into::into).collect())
             .unwrap_err()

@@ -1,30 +1,30 @@
-//! Times on the command line and for people.
+//! Parses and formats times.
 
 use jiff::civil::{Date, DateTime};
 use jiff::{Span, Timestamp, Zoned};
 
-/// What is accepted, for messages.
+/// The error message that lists the accepted formats.
 const EXPECTED: &str = "expected a time: -1h or 15m (ago), +1h (from now), now, today, yesterday, 2026-01-31, \"2026-01-31 08:00\" \
     (both in the local time zone), 2026-01-31T08:00:00Z, or ms since 1970";
 
-/// Numbers below, but for 0, are seconds or dates without dashes: no record is so old.
-const SOONEST_MS: i64 = 100_000_000_000;
+/// Smaller positive numbers are rejected: they are probably seconds, or dates without dashes.
+const MIN_TIMESTAMP_MS: i64 = 100_000_000_000;
 
-/// A time as people type it, in ms since 1970. Where no zone is said it is this machine's (`TZ`).
+/// Parses an absolute or relative time into ms since 1970. The time zone defaults to the local one (`TZ`).
 pub(super) fn parse_time(text: &str) -> Result<i64, String> {
-    time_at(text.trim(), &Zoned::now())
+    parse_at(text.trim(), &Zoned::now())
 }
 
-fn time_at(text: &str, now: &Zoned) -> Result<i64, String> {
+fn parse_at(text: &str, now: &Zoned) -> Result<i64, String> {
     const TOO_EARLY: &str = "the time is before 1970";
     let ms = match text.parse::<i64>() {
-        Ok(1..SOONEST_MS) => {
+        Ok(1..MIN_TIMESTAMP_MS) => {
             return Err(format!(
                 "as ms since 1970, this is in the 1970s: give milliseconds ({text}000 if it is in seconds), or a date such as 2026-01-31"
             ));
         }
         Ok(ms) => ms,
-        Err(_) => moment(text, now).ok_or(EXPECTED)?.as_millisecond(),
+        Err(_) => parse_date_or_span(text, now).ok_or(EXPECTED)?.as_millisecond(),
     };
     match ms {
         0.. => Ok(ms),
@@ -32,25 +32,25 @@ fn time_at(text: &str, now: &Zoned) -> Result<i64, String> {
     }
 }
 
-fn moment(text: &str, now: &Zoned) -> Option<Timestamp> {
-    let begin_of = |date: Date| Some(date.to_zoned(now.time_zone().clone()).ok()?.timestamp());
+fn parse_date_or_span(text: &str, now: &Zoned) -> Option<Timestamp> {
+    let start_of = |date: Date| Some(date.to_zoned(now.time_zone().clone()).ok()?.timestamp());
     match text {
         "now" => return Some(now.timestamp()),
-        "today" => return begin_of(now.date()),
-        "yesterday" => return begin_of(now.date().yesterday().ok()?),
+        "today" => return start_of(now.date()),
+        "yesterday" => return start_of(now.date().yesterday().ok()?),
         _ => {}
     }
-    // With a zone.
+    // A timestamp with a UTC offset.
     if let Ok(time) = text.parse::<Timestamp>() {
         return Some(time);
     }
-    // A date alone would be read as a date and time, too.
+    // A local date and time. A bare date parses as midnight.
     if let Ok(time) = text.parse::<DateTime>() {
         return Some(time.to_zoned(now.time_zone().clone()).ok()?.timestamp());
     }
     let is_short = text.contains(|letter: char| letter.is_ascii_digit()) && !text.starts_with(['P', 'p']);
     let span: Span = is_short.then(|| text.parse().ok())??;
-    // There is little yet of what is to come: 1h is an hour ago, as -1h, and only +1h is to come.
+    // An unsigned duration refers to the past: `1h` means `-1h`, and only `+1h` is in the future.
     let is_past = span.is_positive() && !text.starts_with('+');
     let distance = if is_past { span.negate() } else { span };
     Some(now.checked_add(distance).ok()?.timestamp())
@@ -61,8 +61,8 @@ pub(super) fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
-/// For people: RFC 3339 in UTC with milliseconds; the number itself where it is no time.
-pub(super) fn show_time(ms: i64) -> String {
+/// Formats as RFC 3339 in UTC with milliseconds. A negative or out-of-range value is printed as a number.
+pub(super) fn format_time(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {
         Ok(time) if ms >= 0 => format!("{time:.3}"),
         _ => ms.to_string(),
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_and_written() {
+    fn parses_and_formats_absolute_timestamps() {
         assert_eq!(parse_time("1700000000123"), Ok(1_700_000_000_123));
         assert_eq!(parse_time("2023-11-14T22:13:20.123Z"), Ok(1_700_000_000_123));
         assert_eq!(parse_time("2023-11-14T23:13:20+01:00"), Ok(1_700_000_000_000));
@@ -85,20 +85,20 @@ mod tests {
         for seconds_or_date in ["1700000000", "20260131"] {
             assert!(parse_time(seconds_or_date).unwrap_err().contains("give milliseconds"));
         }
-        assert_eq!(show_time(1_700_000_000_123), "2023-11-14T22:13:20.123Z");
+        assert_eq!(format_time(1_700_000_000_123), "2023-11-14T22:13:20.123Z");
         assert_eq!(
-            (show_time(-1), show_time(i64::MAX)),
+            (format_time(-1), format_time(i64::MAX)),
             ("-1".to_owned(), i64::MAX.to_string())
         );
     }
 
     #[test]
-    fn times_as_people_type_them() {
+    fn parses_relative_and_local_times() {
         const HOUR: i64 = 3_600_000;
         let now: Timestamp = "2026-01-31T10:30:00Z".parse().unwrap();
         let here = now.to_zoned(TimeZone::fixed(Offset::constant(2)));
-        let read = |text: &str| time_at(text, &here).map(show_time);
-        let ago = |text: &str| (now.as_millisecond() - time_at(text, &here).unwrap()) / 1000;
+        let read = |text: &str| parse_at(text, &here).map(format_time);
+        let ago = |text: &str| (now.as_millisecond() - parse_at(text, &here).unwrap()) / 1000;
         for text in ["-1h", "1h", "1h ago", "1 hour ago", "-60m", "60 min"] {
             assert_eq!(ago(text) * 1000, HOUR, "{text}");
         }
@@ -137,7 +137,7 @@ mod tests {
             "-99999y",
             "P1D",
         ] {
-            assert!(time_at(wrong, &here).is_err(), "{wrong}");
+            assert!(parse_at(wrong, &here).is_err(), "{wrong}");
         }
     }
 }

@@ -41,12 +41,12 @@ pub fn advice(problem: &ClientError) -> Option<String> {
             "run `weir cluster health` to check for known corruption; with the broker stopped, `weir log verify DATA_DIR` checks all data"
         }
         ClientError::Protocol { .. } | ClientError::Connect { .. } => return None,
-        ClientError::Refused { subject, code, message } => return of_refusal(subject, *code, message.as_deref()),
+        ClientError::Refused { subject, code, message } => return advice_for_code(subject, *code, message.as_deref()),
     };
     Some(text.to_owned())
 }
 
-fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<String> {
+fn advice_for_code(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<String> {
     let (topic, group) = (topic_of(subject), subject.strip_prefix("group ").unwrap_or("GROUP"));
     let text = match code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
@@ -104,7 +104,7 @@ fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<S
     Some(text.to_owned())
 }
 
-/// The topic that an error is about, for a command that is to be pasted.
+/// Extracts the topic name from an error's subject, for use in a suggested command.
 fn topic_of(subject: &str) -> &str {
     let partition = subject
         .rsplit_once('-')
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_not_told_to_ask_for_more_partitions() {
-        let advice = |message| of_refusal("topic t", ErrorCode(37), message);
+    fn suggests_export_and_import_to_repartition_a_table() {
+        let advice = |message| advice_for_code("topic t", ErrorCode(37), message);
         assert!(
             advice(Some("'t' is a table (kv.enable=true)"))
                 .unwrap()
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_name_the_topic_that_an_error_is_about() {
+    fn extracts_topic_from_error_subject() {
         for (subject, topic) in [
             ("topic my-topic", "my-topic"),
             ("my-topic-3", "my-topic"),

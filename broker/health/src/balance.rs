@@ -6,8 +6,8 @@ use node::metadata::rebalance::{BrokerChange, Preview, Query, Share};
 use crate::findings::broker_problem;
 use crate::{Facts, Finding, Severity, human_bytes};
 
-/// Asks the controller what a rebalance would change, because it also sees tie-breakers and knows what racks and disks allow.
-/// There is no finding if it cannot tell, or if a rebalance is running or will start by itself.
+/// Asks the controller for a rebalance preview, because the controller also knows tie-breakers, racks and disk space.
+/// Returns `None` if there is no preview, or if a rebalance is running or automatic.
 pub async fn balance_finding(cluster: &Cluster, facts: &Facts) -> Option<Finding> {
     let has_controller = facts
         .status

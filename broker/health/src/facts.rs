@@ -11,7 +11,6 @@ use crate::Status;
 /// The state that a cluster reports.
 #[derive(Debug, Default)]
 pub struct Facts {
-    /// All topics.
     pub topics: Vec<Topic>,
     /// The brokers in the Metadata response.
     pub nodes: Vec<Node>,
@@ -36,24 +35,24 @@ pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
     let topics = cluster.topics().await?;
     let info = cluster.describe().await?;
     let disks = cluster.disks().await?;
-    // Each leader is asked for the end of what it leads: whether it answers for it is what counts.
-    let led = topics.iter().flat_map(|topic| {
+    // Request each partition's end offset, only to check that its leader responds.
+    let specs = topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter().filter(|partition| partition.leader.is_some());
         partitions.map(|partition| ((topic.name.clone(), partition.index), OffsetSpec::Latest))
     });
-    let led: Vec<(TopicPartition, OffsetSpec)> = led.collect();
-    let ends = cluster.offsets_at_hand(&led).await?;
+    let specs: Vec<(TopicPartition, OffsetSpec)> = specs.collect();
+    let ends = cluster.offsets_at_hand(&specs).await?;
     let unanswered: BTreeMap<_, _> = ends
         .into_iter()
         .filter_map(|(it, end)| Some((it, end.err()?)))
         .collect();
-    let short = topics
+    let degraded = topics
         .iter()
         .filter(|topic| topic.partitions.iter().any(|it| it.isr.len() < it.replicas.len()));
-    let short: Vec<&str> = short.map(|topic| topic.name.as_str()).collect();
-    // Who may not see the settings still sees which replicas are out of sync.
+    let degraded: Vec<&str> = degraded.map(|topic| topic.name.as_str()).collect();
+    // Without permission to read settings, out-of-sync replicas are still reported.
     let settings = cluster
-        .setting_of_topics(&short, "min.insync.replicas")
+        .setting_of_topics(&degraded, "min.insync.replicas")
         .await
         .unwrap_or_default();
     let min_isr = settings

@@ -10,33 +10,31 @@ use serde::Serialize;
 use crate::status::{NodeStatus, RelayedLink, Status};
 use crate::{Facts, advice, human_bytes};
 
-/// Free bytes below which a disk is full, whatever its size: Weir refuses records below half of it.
+/// A disk with less free space is full, whatever its size. Weir rejects writes below half of this.
 const FULL_BYTES: u64 = 128 << 20;
-/// A disk is full, too, below these of a hundred parts and bytes free; both have to be so.
-const FULL: (u64, u64) = (1, 1 << 30);
-/// And soon full below these.
-const LOW: (u64, u64) = (10, 10 << 30);
-/// Topics that have a line of their own though they have one cause.
-const MAX_ALIKE: usize = 4;
-/// Partitions that a line names.
-const MAX_NAMED: usize = 8;
+/// A disk is also full if its free space is below both this percentage and this many bytes.
+const FULL_THRESHOLD: (u64, u64) = (1, 1 << 30);
+/// The percentage and bytes below which free space is low.
+const LOW_THRESHOLD: (u64, u64) = (10, 10 << 30);
+/// If more topics share one cause, their findings are collapsed into one line.
+const MAX_UNGROUPED: usize = 4;
+const MAX_PARTITIONS_SHOWN: usize = 8;
 
-/// Whether somebody has to act.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Somebody has to.
+    /// An operator must act.
     Problem,
-    /// It serves, and may heal by itself.
+    /// The cluster is available, and the condition may resolve by itself.
     Warning,
 }
 
-/// Something that is not as it should be.
+/// A problem or warning from a health check.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Finding {
     /// Whether an operator must act.
     pub severity: Severity,
-    /// A word for programs.
+    /// A machine-readable identifier, such as `no_leader`.
     pub kind: String,
     /// The affected topic.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,26 +45,26 @@ pub struct Finding {
     /// The affected broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broker: Option<i32>,
-    /// What is wrong.
+    /// A description of the issue.
     pub detail: String,
-    /// What helps.
+    /// The suggested remedy.
     pub step: String,
-    /// What is the same for all that have it from one cause; empty where that is the detail.
+    /// The root cause, by which findings are grouped. If empty, partitions are grouped by `detail`.
     #[serde(skip)]
     pub cause: String,
 }
 
 impl Finding {
-    /// What it is about, for people.
+    /// Formats the affected partitions, topic or broker.
     pub fn subject(&self) -> String {
         let topic = match (&self.topic, &self.partitions[..]) {
             (None, _) => None,
             (Some(topic), []) => Some(topic.clone()),
             (Some(topic), [one]) => Some(format!("{topic}-{one}")),
             (Some(topic), all) => {
-                let named: Vec<String> = all.iter().take(MAX_NAMED).map(i32::to_string).collect();
+                let named: Vec<String> = all.iter().take(MAX_PARTITIONS_SHOWN).map(i32::to_string).collect();
                 let named = named.join(", ");
-                Some(match all.len().saturating_sub(MAX_NAMED) {
+                Some(match all.len().saturating_sub(MAX_PARTITIONS_SHOWN) {
                     0 => format!("{topic}, partitions {named}"),
                     more => format!("{topic}, partitions {named} and {more} more"),
                 })
@@ -80,15 +78,15 @@ impl Finding {
     }
 }
 
-/// Collapses the findings of many topics with one cause into one line: its subject, and the first of them.
+/// Collapses the findings of many topics with the same cause. Returns each line's subject and its first finding.
 pub fn group_by_cause(findings: &[Finding]) -> Vec<(String, &Finding)> {
     let key = |finding: &Finding| (finding.severity, finding.kind.clone(), finding.cause.clone());
-    let mut alike: BTreeMap<_, Vec<&Finding>> = BTreeMap::new();
+    let mut by_cause: BTreeMap<_, Vec<&Finding>> = BTreeMap::new();
     for finding in findings.iter().filter(|it| !it.cause.is_empty()) {
-        alike.entry(key(finding)).or_default().push(finding);
+        by_cause.entry(key(finding)).or_default().push(finding);
     }
     let lines = findings.iter().filter_map(|finding| {
-        let all = alike.get(&key(finding)).filter(|all| all.len() > MAX_ALIKE);
+        let all = by_cause.get(&key(finding)).filter(|all| all.len() > MAX_UNGROUPED);
         let Some(all) = all else {
             return Some((finding.subject(), finding));
         };
@@ -105,19 +103,25 @@ pub fn group_by_cause(findings: &[Finding]) -> Vec<(String, &Finding)> {
 
 /// Runs the checks. The most severe findings come first.
 pub fn cluster_findings(facts: &Facts) -> Vec<Finding> {
-    let mut findings = of_brokers(facts);
-    let is_told = |id| findings.iter().any(|it| it.broker == Some(id));
+    let mut findings = check_brokers(facts);
+    let is_reported = |id| findings.iter().any(|it| it.broker == Some(id));
     if let Some(status) = &facts.status {
-        let of_nodes = of_nodes(status, &facts.disks, is_told);
-        findings.extend(of_nodes);
+        let from_nodes = check_nodes(status, &facts.disks, is_reported);
+        findings.extend(from_nodes);
     }
-    findings.extend(of_disks(&facts.disks));
-    findings.extend(of_partitions(facts));
+    findings.extend(check_disks(&facts.disks));
+    findings.extend(check_partitions(facts));
     findings.sort();
     findings
 }
 
-fn of_broker(severity: Severity, kind: &str, broker: Option<i32>, detail: String, step: impl Into<String>) -> Finding {
+fn new_finding(
+    severity: Severity,
+    kind: &str,
+    broker: Option<i32>,
+    detail: String,
+    step: impl Into<String>,
+) -> Finding {
     Finding {
         severity,
         kind: kind.to_owned(),
@@ -130,14 +134,13 @@ fn of_broker(severity: Severity, kind: &str, broker: Option<i32>, detail: String
     }
 }
 
-/// A problem of one broker.
 pub(crate) fn broker_problem(kind: &str, broker: i32, detail: String, step: impl Into<String>) -> Finding {
-    of_broker(Severity::Problem, kind, Some(broker), detail, step)
+    new_finding(Severity::Problem, kind, Some(broker), detail, step)
 }
 
-fn of_brokers(facts: &Facts) -> Vec<Finding> {
+fn check_brokers(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut troubled = facts.disks.dirs.iter().filter_map(|dir| {
+    let mut faulty = facts.disks.dirs.iter().filter_map(|dir| {
         let trouble = dir.metadata_trouble.as_ref()?;
         let detail = format!(
             "topics and settings cannot be changed: the metadata log is {}: {}",
@@ -145,10 +148,10 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         );
         Some((dir.broker, trouble, detail))
     });
-    // Metadata names the broker that was asked if there is no controller.
+    // If there is no controller, Metadata reports the queried broker as the controller.
     let controller = facts.status.as_ref().map_or(facts.controller, |it| it.controller);
     if controller.is_none() {
-        let (detail, step) = match troubled.next() {
+        let (detail, step) = match faulty.next() {
             Some((broker, trouble, detail)) => (
                 format!("there is no controller: on broker {broker}, {detail}"),
                 trouble.step(),
@@ -159,10 +162,10 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
                     .to_owned(),
             ),
         };
-        findings.push(of_broker(Severity::Problem, "no_controller", None, detail, step));
+        findings.push(new_finding(Severity::Problem, "no_controller", None, detail, step));
     }
     findings.extend(
-        troubled.map(|(broker, trouble, detail)| broker_problem(trouble.kind.word(), broker, detail, trouble.step())),
+        faulty.map(|(broker, trouble, detail)| broker_problem(trouble.kind.word(), broker, detail, trouble.step())),
     );
     for (broker, problem) in &facts.disks.silent {
         let step =
@@ -185,25 +188,25 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         let count = partitions().filter(|it| it.replicas.contains(missing)).count();
         let detail = format!("stopped or unreachable, with replicas of {count} partitions");
         let mut nodes = facts.status.iter().flat_map(|status| &status.nodes);
-        let step = bring_back(*missing, nodes.any(|it| it.id == *missing && it.to_be_replaced));
+        let step = restart_advice(*missing, nodes.any(|it| it.id == *missing && it.to_be_replaced));
         findings.push(broker_problem("broker_missing", *missing, detail, step));
     }
     findings
 }
 
-fn bring_back(node: i32, is_given_up: bool) -> String {
-    match is_given_up {
+fn restart_advice(node: i32, to_be_replaced: bool) -> String {
+    match to_be_replaced {
         true => "the node is marked for replacement: start it with an empty data directory".to_owned(),
         false => format!("restart it; if its disk is lost, run `weir cluster replace {node}`"),
     }
 }
 
-/// What only the nodes know of each other, of those of which nothing else is told.
-fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Vec<Finding> {
+/// Checks node liveness and inter-node links. Skips nodes that already have a finding.
+fn check_nodes(status: &Status, disks: &Disks, is_reported: impl Fn(i32) -> bool) -> Vec<Finding> {
     let all_live = status.nodes.iter().all(|node| node.lives);
-    let of_node = |node: &NodeStatus| {
+    let check_node = |node: &NodeStatus| {
         let found =
-            |severity, kind, detail: &str, step| of_broker(severity, kind, Some(node.id), detail.to_owned(), step);
+            |severity, kind, detail: &str, step| new_finding(severity, kind, Some(node.id), detail.to_owned(), step);
         if !node.lives {
             let (detail, step) = match disks.dirs.iter().any(|dir| dir.broker == node.id) {
                 true => (
@@ -212,12 +215,12 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
                 ),
                 false => (
                     "unreachable from the other nodes",
-                    bring_back(node.id, node.to_be_replaced),
+                    restart_advice(node.id, node.to_be_replaced),
                 ),
             };
             return Some(found(Severity::Problem, "broker_missing", detail, step));
         }
-        // Of other partitions it is told that they are not in sync.
+        // Only the metadata log: other partitions get a `not_in_sync` finding.
         let is_needed = node.needed_by.contains(&format!("{METADATA_TOPIC}-0"));
         (is_needed && all_live && status.controller.is_some()).then(|| {
             let detail = "stopping it would leave no controller, because another node lags behind the metadata log";
@@ -225,7 +228,7 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
             found(Severity::Warning, "needed", detail, step)
         })
     };
-    let untold = status.nodes.iter().filter(|node| !is_told(node.id));
+    let unreported = status.nodes.iter().filter(|node| !is_reported(node.id));
     let relayed = status.relayed.iter().map(|&RelayedLink { from, to, through }| {
         let detail = format!("cannot connect to broker {to}; broker {through} relays their traffic");
         let step = format!("repair the network between them before you stop broker {through}");
@@ -236,15 +239,19 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
         let step = "check the network between them, and the logs of both";
         broker_problem("link_down", to, detail, step)
     });
-    untold.filter_map(of_node).chain(relayed).chain(unheard).collect()
+    unreported
+        .filter_map(check_node)
+        .chain(relayed)
+        .chain(unheard)
+        .collect()
 }
 
-fn of_disks(disks: &Disks) -> Vec<Finding> {
+fn check_disks(disks: &Disks) -> Vec<Finding> {
     let mut findings = Vec::new();
     for dir in &disks.dirs {
         let mut note = |severity, kind, detail, step| {
             let detail = format!("{}: {detail}", dir.path);
-            findings.push(of_broker(severity, kind, Some(dir.broker), detail, step));
+            findings.push(new_finding(severity, kind, Some(dir.broker), detail, step));
         };
         if let Some(code) = dir.error {
             let step = "check the broker's log, repair the disk, and restart the broker";
@@ -266,21 +273,21 @@ fn of_disks(disks: &Disks) -> Vec<Finding> {
         let is_below = |(percent, bytes): (u64, u64)| free < total / 100 * percent && free < bytes;
         let step = "free up disk space: lower retention.ms or retention.bytes of large topics (`weir topic list`), or enlarge the disk";
         let detail = format!("{} of {} free", human_bytes(free), human_bytes(total));
-        if free < FULL_BYTES || is_below(FULL) {
+        if free < FULL_BYTES || is_below(FULL_THRESHOLD) {
             note(Severity::Problem, "disk_full", detail, step);
-        } else if is_below(LOW) {
+        } else if is_below(LOW_THRESHOLD) {
             note(Severity::Warning, "disk_low", detail, step);
         }
     }
     findings
 }
 
-/// Partitions of a topic that have the same trouble are one finding, which tells it as the first of them does.
-fn of_partitions(facts: &Facts) -> Vec<Finding> {
+/// Merges a topic's partitions with the same problem into one finding, with the first partition's detail.
+fn check_partitions(facts: &Facts) -> Vec<Finding> {
     let mut found: BTreeMap<Finding, (String, Vec<i32>)> = BTreeMap::new();
     for topic in &facts.topics {
         for partition in &topic.partitions {
-            if let Some(mut finding) = of_partition(facts, &topic.name, partition) {
+            if let Some(mut finding) = check_partition(facts, &topic.name, partition) {
                 let detail = match finding.cause.is_empty() {
                     true => finding.detail.clone(),
                     false => std::mem::take(&mut finding.detail),
@@ -290,23 +297,23 @@ fn of_partitions(facts: &Facts) -> Vec<Finding> {
             }
         }
     }
-    let whole = found.into_iter().map(|(finding, (detail, partitions))| Finding {
+    let merged = found.into_iter().map(|(finding, (detail, partitions))| Finding {
         detail,
         partitions,
         ..finding
     });
-    whole.collect()
+    merged.collect()
 }
 
-/// The worst that is to be said of a partition.
-fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Finding> {
+/// Returns a partition's most severe finding.
+fn check_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Finding> {
     let name = (topic.to_owned(), partition.index);
     let (in_sync, replicas) = (partition.isr.len(), partition.replicas.len());
-    let least = facts.min_isr.get(topic).copied().unwrap_or(0).min(replicas);
+    let min_isr = facts.min_isr.get(topic).copied().unwrap_or(0).min(replicas);
     let finding = |severity, kind: &str, detail: String, step: &str| {
         Some(Finding {
             topic: Some(topic.to_owned()),
-            ..of_broker(severity, kind, None, detail, step)
+            ..new_finding(severity, kind, None, detail, step)
         })
     };
     if let Some(trouble) = facts.disks.troubles.get(&name) {
@@ -326,10 +333,10 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
             }
             false => trouble.step(),
         };
-        let told = finding(Severity::Problem, &kind, detail, &step);
-        return told.map(|told| Finding {
+        let found = finding(Severity::Problem, &kind, detail, &step);
+        return found.map(|found| Finding {
             cause: trouble.cause().to_owned(),
-            ..told
+            ..found
         });
     }
     if partition.leader.is_none() {
@@ -341,7 +348,7 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
         };
         return finding(Severity::Problem, "no_leader", detail, &step);
     }
-    if let Some(problem) = facts.unanswered.get(&name).filter(|it| !is_told_elsewhere(it)) {
+    if let Some(problem) = facts.unanswered.get(&name).filter(|it| !is_ignorable(it)) {
         let (detail, step) = match problem {
             ClientError::Refused { code, .. } => (format!("its leader responds with {code}"), None),
             other => (other.to_string(), advice(other)),
@@ -350,9 +357,9 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
         return finding(Severity::Problem, "unavailable", detail, &step);
     }
     let tie_breaker = facts.tie_breakers.get(&name);
-    // One that leads is in the ISR in place of a listed replica that is in sync.
-    if in_sync + usize::from(tie_breaker.is_some_and(|it| it.is_in_sync && it.counts)) < least {
-        let detail = format!("{in_sync} of {replicas} replicas are in sync, but acks=all requires {least}");
+    // A tie-breaker that leads appears in the ISR in place of an assigned in-sync replica.
+    if in_sync + usize::from(tie_breaker.is_some_and(|it| it.is_in_sync && it.counts)) < min_isr {
+        let detail = format!("{in_sync} of {replicas} replicas are in sync, but acks=all requires {min_isr}");
         let step = "start the missing brokers, or check their logs";
         return finding(Severity::Problem, "below_min_isr", detail, step);
     }
@@ -380,8 +387,9 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
     }
 }
 
-/// A broker that does not answer is one finding, whatever it leads; one whose partition has just moved is none.
-fn is_told_elsewhere(problem: &ClientError) -> bool {
+/// Whether the error needs no partition finding: an unreachable broker is reported once, and a leader change is
+/// transient.
+fn is_ignorable(problem: &ClientError) -> bool {
     match problem {
         ClientError::Refused { code, .. } => {
             code.is_refused_for_now() || *code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
@@ -410,7 +418,7 @@ mod tests {
         }
     }
 
-    fn sound(partitions: Vec<Partition>) -> Facts {
+    fn healthy(partitions: Vec<Partition>) -> Facts {
         let node = |id| Node {
             id,
             address: HostPort {
@@ -434,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tie_breaker_is_missed_and_counts_as_a_copy() {
+    fn reports_missing_tie_breaker_and_counts_it_toward_min_isr() {
         let pair = |isr: &[i32]| Partition {
             index: 0,
             leader: Some(1),
@@ -444,7 +452,7 @@ mod tests {
             offline: Vec::new(),
         };
         let found = |isr: &[i32], state: Option<(bool, bool)>| {
-            let mut facts = sound(vec![pair(isr)]);
+            let mut facts = healthy(vec![pair(isr)]);
             facts.wants_tie_breakers = true;
             if let Some((is_in_sync, counts)) = state {
                 let mut state = client::admin::TieBreakerState::new(Some(3), vec![1, 2]);
@@ -472,18 +480,18 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_cluster_has_no_findings() {
+    fn healthy_cluster_has_no_findings() {
         let all = [1, 2, 3];
         assert_eq!(
-            kinds(&sound(vec![partition(0, 1, &all, &all), partition(1, 2, &[2], &[2])])),
+            kinds(&healthy(vec![partition(0, 1, &all, &all), partition(1, 2, &[2], &[2])])),
             []
         );
     }
 
     #[test]
-    fn partitions_are_judged_and_put_together() {
+    fn classifies_and_groups_partition_problems() {
         let all = [1, 2, 3];
-        let mut facts = sound(vec![
+        let mut facts = healthy(vec![
             partition(0, 0, &all, &[]),
             partition(1, 0, &all, &[]),
             partition(2, 1, &all, &[1]),
@@ -519,8 +527,8 @@ mod tests {
     }
 
     #[test]
-    fn brokers_and_disks() {
-        let mut facts = sound(vec![partition(0, 1, &[1, 4], &[1, 4])]);
+    fn reports_missing_brokers_and_full_or_offline_disks() {
+        let mut facts = healthy(vec![partition(0, 1, &[1, 4], &[1, 4])]);
         facts.controller = None;
         let dir = |broker, space, error| LogDir {
             broker,
@@ -550,8 +558,8 @@ mod tests {
     }
 
     #[test]
-    fn what_the_nodes_say_of_each_other_counts() {
-        let mut facts = sound(vec![partition(0, 1, &[1], &[1])]);
+    fn node_status_reveals_broken_links_and_dead_nodes() {
+        let mut facts = healthy(vec![partition(0, 1, &[1], &[1])]);
         let node = |id, lives| NodeStatus {
             id,
             lives,
@@ -591,7 +599,7 @@ mod tests {
             kinds(&facts),
             [(Severity::Warning, "needed".to_owned(), "broker 1".to_owned())]
         );
-        // It has no replica, and clients are still told of it.
+        // Node 3 is dead, but has no replicas and is still listed in Metadata.
         facts.status = Some(status(false));
         assert_eq!(kinds(&facts), [problem("broker_missing", "broker 3")]);
         assert!(cluster_findings(&facts)[0].step.contains("empty data directory"));
@@ -613,8 +621,8 @@ mod tests {
     }
 
     #[test]
-    fn what_has_one_cause_is_told_once() {
-        let mut facts = sound(vec![partition(0, 1, &[1], &[1]), partition(1, 1, &[1], &[1])]);
+    fn groups_findings_with_the_same_cause() {
+        let mut facts = healthy(vec![partition(0, 1, &[1], &[1]), partition(1, 1, &[1], &[1])]);
         let topic = facts.topics.remove(0);
         for number in 0..40 {
             let name = format!("t{number}");
@@ -630,16 +638,16 @@ mod tests {
         let findings = cluster_findings(&facts);
         assert_eq!(findings.len(), 40);
         assert_eq!(findings[0].partitions, [0, 1]);
-        let [(subject, told)] = &group_by_cause(&findings)[..] else {
+        let [(subject, found)] = &group_by_cause(&findings)[..] else {
             panic!("one line")
         };
         assert_eq!(subject, "80 partitions of 40 topics, such as t0, partitions 0, 1");
-        assert!(told.detail.contains("open /d/t0-0/0.log: Too many") && told.step.contains("LimitNOFILE"));
+        assert!(found.detail.contains("open /d/t0-0/0.log: Too many") && found.step.contains("LimitNOFILE"));
     }
 
     #[test]
-    fn a_metadata_log_that_takes_no_writes_is_why_there_is_no_controller() {
-        let mut facts = sound(vec![partition(0, 1, &[1], &[1])]);
+    fn failed_metadata_log_explains_missing_controller() {
+        let mut facts = healthy(vec![partition(0, 1, &[1], &[1])]);
         facts.controller = None;
         facts.disks.dirs = vec![LogDir {
             broker: 1,

@@ -10,19 +10,17 @@ use client::{ClientError, Cluster};
 /// A group's position in one partition.
 #[derive(Debug, Serialize)]
 pub struct GroupOffset {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
-    /// The next offset to read, or the first that a share group is not done with; absent if there is none.
+    /// The committed offset, or a share group's start offset.
     pub committed: Option<i64>,
     /// The end offset, if known.
     pub latest: Option<i64>,
     /// The number of unread offsets, if known.
     pub lag: Option<i64>,
-    /// The member that reads it; the first of them, where several do.
+    /// The member that the partition is assigned to; the first if there are several.
     pub member: Option<String>,
-    /// In a share group: all that read it.
+    /// All assigned members, in a share group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<Vec<String>>,
     /// The metadata of the commit.
@@ -39,7 +37,7 @@ pub struct GroupProgress {
 }
 
 impl GroupProgress {
-    /// Of the group with this name, which is of this kind.
+    /// Fetches a group's offsets. `kind` is the group type, such as `share`.
     pub async fn ask(cluster: &Cluster, name: &str, kind: &str) -> Result<Self, ClientError> {
         let is_share = kind == "share";
         let (committed, shared) = match is_share {
@@ -53,12 +51,13 @@ impl GroupProgress {
         })
     }
 
-    /// The partitions of which it keeps something.
+    /// The partitions that have a stored offset.
     pub fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
         self.committed.keys().chain(self.shared.keys())
     }
 
-    /// These, and those that members have, in order; `latest` has their ends.
+    /// Returns the position in each partition that has a stored offset or is assigned to a member, sorted. `latest`
+    /// holds the end offsets.
     pub fn offsets(&self, members: &[GroupMember], latest: &BTreeMap<TopicPartition, i64>) -> Vec<GroupOffset> {
         let mut owners: BTreeMap<&TopicPartition, Vec<String>> = self.partitions().map(|it| (it, Vec::new())).collect();
         for member in members {
@@ -70,7 +69,7 @@ impl GroupProgress {
             let committed = self.committed.get(partition);
             let latest = latest.get(partition).copied();
             let behind = |offset: i64| Some((latest? - offset).max(0));
-            let (reached, lag) = match self.shared.get(partition) {
+            let (position, lag) = match self.shared.get(partition) {
                 Some(it) => (it.start, it.lag),
                 None => (
                     committed.map(|it| it.offset),
@@ -80,7 +79,7 @@ impl GroupProgress {
             GroupOffset {
                 topic: partition.0.clone(),
                 partition: partition.1,
-                committed: reached,
+                committed: position,
                 latest,
                 lag,
                 member: owners.first().cloned(),
@@ -92,13 +91,13 @@ impl GroupProgress {
     }
 }
 
-/// How much the group has not read; `None` where it has not committed how far it is in a partition that has records, or nobody
-/// knows where one of those that are there ends.
-pub fn lag_of(offsets: &[GroupOffset], there: &BTreeSet<TopicPartition>) -> Option<i64> {
-    let is_gone = |offset: &GroupOffset| !there.contains(&(offset.topic.clone(), offset.partition));
-    let is_known = |offset: &GroupOffset| offset.lag.is_some() || offset.latest == Some(0) || is_gone(offset);
-    let is_whole = !offsets.is_empty() && offsets.iter().all(is_known);
-    is_whole.then(|| {
+/// Returns a group's total lag. `None` if a non-empty partition has no committed offset, or if the end offset of an
+/// existing partition is unknown.
+pub fn lag_of(offsets: &[GroupOffset], existing: &BTreeSet<TopicPartition>) -> Option<i64> {
+    let is_deleted = |offset: &GroupOffset| !existing.contains(&(offset.topic.clone(), offset.partition));
+    let is_known = |offset: &GroupOffset| offset.lag.is_some() || offset.latest == Some(0) || is_deleted(offset);
+    let is_complete = !offsets.is_empty() && offsets.iter().all(is_known);
+    is_complete.then(|| {
         let lags = offsets.iter().filter_map(|offset| offset.lag);
         lags.fold(0, i64::saturating_add)
     })
@@ -109,7 +108,7 @@ mod tests {
     use super::{BTreeSet, GroupOffset};
 
     #[test]
-    fn a_lag_that_nobody_knows_is_not_0() {
+    fn unknown_lag_is_not_reported_as_zero() {
         let there = BTreeSet::from([("t".to_owned(), 0)]);
         let lag_of = |offsets: &[GroupOffset]| super::lag_of(offsets, &there);
         let offset = |committed: Option<i64>, latest: Option<i64>| GroupOffset {
@@ -125,9 +124,9 @@ mod tests {
         assert_eq!(lag_of(&[]), None);
         assert_eq!(lag_of(&[offset(None, Some(2))]), None);
         assert_eq!(lag_of(&[offset(Some(1), Some(3)), offset(None, Some(2))]), None);
-        // Nothing is there to be read.
+        // An empty partition needs no committed offset.
         assert_eq!(lag_of(&[offset(Some(1), Some(3)), offset(None, Some(0))]), Some(2));
-        // It is out of service, or was deleted.
+        // An offline partition makes the lag unknown, but a deleted one does not.
         assert_eq!(lag_of(&[offset(Some(5), None)]), None);
         let deleted = GroupOffset {
             partition: 1,

@@ -1,4 +1,4 @@
-//! Health findings about work that does not advance. Each broker's watchdog detects it.
+//! Health findings about stalled work, as detected by each broker's watchdog.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use client::Cluster;
 use crate::findings::broker_problem;
 use crate::{Facts, Finding, Severity};
 
-/// Asks each broker that has answered before. [`table_findings`](crate::table_findings) reports those that no longer do.
+/// Queries each broker that is reachable according to `facts`. Ignores errors, which
+/// [`table_findings`](crate::table_findings) reports.
 pub async fn stall_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
     let brokers: BTreeSet<i32> = facts.disks.dirs.iter().map(|dir| dir.broker).collect();
     let mut findings = Vec::new();

@@ -19,7 +19,8 @@ pub struct Status {
     /// Broken links whose traffic a third node relays.
     #[serde(default)]
     pub relayed: Vec<RelayedLink>,
-    /// Pairs of running nodes of which the second does not hear the first. Known only if several nodes were asked.
+    /// Pairs `(from, to)` of running nodes where `to` receives no heartbeats from `from`. Known only if several nodes
+    /// were queried.
     #[serde(skip)]
     pub unheard: Vec<(i32, i32)>,
 }
@@ -28,9 +29,9 @@ pub struct Status {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QuorumStatus {
-    /// The nodes that vote now.
+    /// The current voters.
     pub voters: Vec<i32>,
-    /// The nodes that vote while they are alive. `None` below level 2 of `weir.version`.
+    /// The designated voters, which vote whenever they are alive. `None` below level 2 of `weir.version`.
     pub listed_voters: Option<Vec<i32>>,
     /// The nodes that `weir cluster replace` keeps in the cluster even if they have no replicas.
     pub reserved_voters: Vec<i32>,
@@ -52,9 +53,8 @@ pub struct RelayedLink {
 /// One node of a [`Status`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Its `node.id`.
     pub id: i32,
-    /// Whether the reporting node hears from it.
+    /// Whether the reporting node receives this node's heartbeats.
     pub lives: bool,
     /// Whether `weir cluster replace` has discarded its data.
     pub to_be_replaced: bool,
@@ -64,7 +64,7 @@ pub struct NodeStatus {
     pub replicas: usize,
     /// Partitions that would lose their majority if it stopped now.
     pub needed_by: Vec<String>,
-    /// Partitions with too few replicas ever to tolerate its loss.
+    /// Partitions with too few replicas to ever tolerate the loss of this node.
     pub not_spread: Vec<String>,
     /// Partitions that would fall below `min.insync.replicas` if it stopped now.
     #[serde(default)]
@@ -72,13 +72,13 @@ pub struct NodeStatus {
     /// Partitions with two replicas whose other replica cannot take over yet.
     #[serde(default)]
     pub last_in_sync: Vec<String>,
-    /// Partitions that even an orderly stop interrupts. Earlier releases do not report it: there it is `not_spread`.
+    /// Partitions that even a clean shutdown makes unavailable. Earlier releases omit this; use `not_spread` for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interrupted: Option<Vec<String>>,
 }
 
 impl NodeStatus {
-    /// The partitions because of which it is not safe to stop now.
+    /// The partitions that currently make this node unsafe to stop.
     pub fn stop_blockers(&self) -> Vec<String> {
         let mut seen = std::collections::BTreeSet::new();
         let all = [&self.needed_by, &self.below_min_isr, &self.last_in_sync]
@@ -87,7 +87,7 @@ impl NodeStatus {
         all.filter(|name| seen.insert(*name)).cloned().collect()
     }
 
-    /// The partitions that its stop interrupts, however long one waits.
+    /// The partitions that become unavailable if this node stops, even when all replicas are in sync.
     pub fn stop_exceptions(&self) -> &[String] {
         self.interrupted.as_ref().unwrap_or(&self.not_spread)
     }
@@ -96,9 +96,7 @@ impl NodeStatus {
 /// A partition that has no leader, has replicas out of sync, or is being reassigned.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DegradedPartition {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The leader's node id.
     pub leader: Option<i32>,
@@ -113,12 +111,12 @@ pub struct DegradedPartition {
     pub stranded: Vec<OfflineReplica>,
 }
 
-/// A replica that is corrupt or finds no leader.
+/// A replica that is corrupt or has no leader.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct OfflineReplica {
     /// The node that holds it.
     pub node: i32,
-    /// Its end offset.
+    /// The log end offset.
     pub end: i64,
     /// Whether it is corrupt.
     pub damaged: bool,

@@ -8,16 +8,16 @@ use client::admin::TableProblem;
 use crate::findings::broker_problem;
 use crate::{Facts, Finding, Severity};
 
-const MORE_MEMORY: &str = "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables";
-const RETRY: &str = "fix the cause, then read the table to load it again; after running out of memory, loading is retried at most once a minute";
+const MEMORY_ADVICE: &str = "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables";
+const RELOAD_ADVICE: &str = "fix the cause, then read the table to load it again; after running out of memory, loading is retried at most once a minute";
 
-/// Asks each broker that has answered before.
+/// Queries each broker that is reachable according to `facts`.
 pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
     let brokers: BTreeSet<i32> = facts.disks.dirs.iter().map(|dir| dir.broker).collect();
     let mut findings = Vec::new();
     for broker in brokers {
         match cluster.table_problems(broker).await {
-            Ok(problems) => findings.extend(judge(broker, problems)),
+            Ok(problems) => findings.extend(to_findings(broker, problems)),
             Err(error) => {
                 let detail = format!("the state of its tables is unknown: {error}");
                 findings.push(broker_problem(
@@ -33,11 +33,11 @@ pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
 }
 
 /// One finding for each table, with the reason of its first partition.
-fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
+fn to_findings(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
     let (mut findings, mut warnings) = (BTreeMap::new(), Vec::new());
     for TableProblem { partition, reason, .. } in problems {
         let Some((topic, index)) = partition else {
-            findings.insert(None, broker_problem("table_memory_full", broker, reason, MORE_MEMORY));
+            findings.insert(None, broker_problem("table_memory_full", broker, reason, MEMORY_ADVICE));
             continue;
         };
         if index == TableProblem::MISPLACED_KEYS {
@@ -59,7 +59,7 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
         let detail = format!("the table cannot be loaded on broker {broker}: {reason}");
         let finding = findings.entry(Some(topic.clone())).or_insert_with(|| Finding {
             topic: Some(topic),
-            ..broker_problem("table_closed", broker, detail, RETRY)
+            ..broker_problem("table_closed", broker, detail, RELOAD_ADVICE)
         });
         finding.partitions.push(index);
     }

@@ -1,4 +1,4 @@
-//! `weir acl check`: decides here as a broker would, by the cluster's rules and a broker's settings.
+//! `weir acl check`: runs the broker's authorizer locally, with the cluster's ACLs and a broker's settings.
 
 use std::net::IpAddr;
 
@@ -60,7 +60,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
     }
     let cluster = args.cluster.connect().await?;
     let rules = cluster.rules().await?;
-    let mut authorizer = Authorizer::new(policy(&cluster).await.unwrap_or_else(|| {
+    let mut authorizer = Authorizer::new(fetch_policy(&cluster).await.unwrap_or_else(|| {
         eprintln!("weir: the broker does not report super.users and allow.everyone.if.no.acl.found, so only the ACLs are checked");
         Policy::default()
     }));
@@ -70,7 +70,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
         address: args.host,
     };
     let mut verdict = authorizer.decide(caller, args.operation, *kind, name);
-    // Who may make or delete on the cluster is not asked for the topic.
+    // Create or Delete permission on the cluster covers every topic.
     if !verdict.allows()
         && *kind == ResourceType::Topic
         && matches!(args.operation, Operation::Create | Operation::Delete)
@@ -90,8 +90,8 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
     ToolError::reported_if(!verdict.allows())
 }
 
-/// `None`: this user may not see a broker's settings, or it hides these, as Kafka's does.
-async fn policy(cluster: &Cluster) -> Option<Policy> {
+/// Returns `None` if this user may not read the broker's settings, or if the broker hides them, as Kafka does.
+async fn fetch_policy(cluster: &Cluster) -> Option<Policy> {
     let id = cluster.nodes().await.first()?.id;
     let settings = cluster.configs(&Resource::broker(id), false).await.ok()?;
     let value = |name: &str| match settings.iter().find(|it| it.name == name) {

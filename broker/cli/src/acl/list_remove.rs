@@ -52,10 +52,10 @@ pub(super) struct RemoveArgs {
 
 impl ListArgs {
     fn filter(&self) -> Filter {
-        let named = self.resource.as_ref().or(self.about.as_ref());
+        let pattern = self.resource.as_ref().or(self.about.as_ref());
         Filter {
-            resource: named.map(|it| it.kind),
-            name: named.map(|it| it.name.clone()),
+            resource: pattern.map(|it| it.kind),
+            name: pattern.map(|it| it.name.clone()),
             names: match (&self.resource, &self.about) {
                 (Some(resources), _) => Names::Only(resources.pattern),
                 (None, Some(_)) => Names::Covering,
@@ -68,7 +68,7 @@ impl ListArgs {
         }
     }
 
-    async fn rules(&self, cluster: &Cluster) -> Result<Vec<Rule>, ToolError> {
+    async fn matching_acls(&self, cluster: &Cluster) -> Result<Vec<Rule>, ToolError> {
         let (mut rules, filter) = (cluster.rules().await?, self.filter());
         rules.retain(|rule| filter.chooses(rule));
         Ok(rules)
@@ -76,9 +76,9 @@ impl ListArgs {
 }
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
-    let rules = args.rules(&*args.cluster.connect().await?).await?;
+    let rules = args.matching_acls(&*args.cluster.connect().await?).await?;
     if rules.is_empty() {
-        args.output.tell("no ACLs");
+        args.output.note("no ACLs");
     }
     args.output.show(&AclList::of(&rules))
 }
@@ -90,7 +90,7 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
         ));
     }
     let cluster = chosen.cluster.connect().await?;
-    let rules = chosen.rules(&cluster).await?;
+    let rules = chosen.matching_acls(&cluster).await?;
     if rules.is_empty() {
         return Err(ToolError::failed(
             "no ACL matches\n  list the ACLs with `weir acl list`",
@@ -102,6 +102,6 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
         .collect();
     confirm(*yes, &format!("Remove these ACLs?\n{listed}"))?;
     cluster.delete_rules(&rules).await?;
-    chosen.output.tell("removed:");
+    chosen.output.note("removed:");
     chosen.output.show(&AclList::of(&rules))
 }

@@ -35,7 +35,6 @@ enum AclCommand {
     Check(check::CheckArgs),
 }
 
-/// Runs `weir acl …`.
 pub(super) async fn run(args: &AclArgs) -> Result<(), ToolError> {
     match &args.command {
         AclCommand::Allow(args) => add::run(args, Permission::Allow).await,

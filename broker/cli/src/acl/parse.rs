@@ -11,7 +11,7 @@ pub(super) struct ResourcePattern {
     pub(super) pattern: Pattern,
 }
 
-/// `alice`, or `User:alice`. A name may have colons of its own.
+/// Parses `alice` or `User:alice`. The name may contain colons.
 pub(super) fn user(text: &str) -> Result<Principal, String> {
     match text.strip_prefix("User:").unwrap_or(text) {
         "" => Err("expected a user name, or * for all users".to_owned()),
@@ -24,7 +24,7 @@ pub(super) fn operation(text: &str) -> Result<Operation, String> {
     Operation::named(text).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
-/// Several, with commas between them.
+/// A comma-separated list of operations.
 #[derive(Debug, Clone)]
 pub(super) struct Operations(pub(super) Vec<Operation>);
 
@@ -32,7 +32,7 @@ pub(super) fn operations(text: &str) -> Result<Operations, String> {
     text.split(',').map(operation).collect::<Result<_, _>>().map(Operations)
 }
 
-/// `cluster`, `TYPE:NAME`, `TYPE:BEGINNING*` or `TYPE:*`.
+/// Parses `cluster`, `TYPE:NAME`, `TYPE:PREFIX*` or `TYPE:*`.
 pub(super) fn resources(text: &str) -> Result<ResourcePattern, String> {
     let (kind, name) = text.split_once(':').unwrap_or((text, ""));
     let (kind, name) = match (ResourceType::named(kind), name) {
@@ -45,11 +45,11 @@ pub(super) fn resources(text: &str) -> Result<ResourcePattern, String> {
             );
         }
     };
-    let (name, pattern) = match name.strip_suffix(ALL).filter(|beginning| !beginning.is_empty()) {
-        Some(beginning) => (beginning, Pattern::Prefixed),
+    let (name, pattern) = match name.strip_suffix(ALL).filter(|prefix| !prefix.is_empty()) {
+        Some(prefix) => (prefix, Pattern::Prefixed),
         None => (name, Pattern::Literal),
     };
-    // Kafka knows the owner of tokens as a principal.
+    // Kafka names a User resource (the owner of delegation tokens) by its principal.
     let is_bare = kind == ResourceType::User && name != ALL && !name.starts_with("User:");
     let name = if is_bare {
         format!("User:{name}")
@@ -62,7 +62,7 @@ pub(super) fn resources(text: &str) -> Result<ResourcePattern, String> {
     Ok(ResourcePattern { kind, name, pattern })
 }
 
-/// A rule for any other host would never hold.
+/// Accepts an IP address, a range or `*`. An ACL with any other host would never match.
 pub(super) fn host(text: &str) -> Result<String, String> {
     match Hosts::of(text) {
         Hosts::None => {
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_at_the_end_makes_a_prefix() {
+    fn trailing_star_parses_as_prefix_pattern() {
         let read = |text| {
             resources(text)
                 .map(|it| format!("{} {} {}", it.kind, it.pattern, it.name))

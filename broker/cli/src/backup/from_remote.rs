@@ -17,7 +17,7 @@ use weir_config::encryption::read_keys;
 
 use crate::confirm::confirm_on_terminal;
 use crate::error::ToolError;
-use crate::log::give_to_owner;
+use crate::log::fix_ownership;
 
 /// An operator is waiting, so a store that cannot be reached is reported soon.
 const REQUEST_OPTIONS: Options = Options {
@@ -59,15 +59,15 @@ pub(super) struct FromRemoteArgs {
 }
 
 impl FromRemoteArgs {
-    pub(super) fn confirm(&self, place: &str) -> Result<(), ToolError> {
+    pub(super) fn confirm(&self, url: &str) -> Result<(), ToolError> {
         let question = format!(
-            "This takes over {place}: its cluster can never again upload there, for any topic (--read-only avoids that). Continue?"
+            "This takes over {url}: its cluster can never again upload there, for any topic (--read-only avoids that). Continue?"
         );
         confirm_on_terminal(self.yes || self.force || self.dry_run || self.read_only, &question)
     }
 
-    pub(super) async fn restore(&self, place: &str, restore: Restore<'_>) -> Result<RestoredFromRemote, ToolError> {
-        let location = Location::open(place, REQUEST_OPTIONS).map_err(ToolError::usage)?;
+    pub(super) async fn restore(&self, url: &str, restore: Restore<'_>) -> Result<RestoredFromRemote, ToolError> {
+        let location = Location::open(url, REQUEST_OPTIONS).map_err(ToolError::usage)?;
         let source = (self.remote_key_file.clone().map(KeySource::File))
             .or_else(|| self.remote_key_command.clone().map(KeySource::Command));
         let keys = source.as_ref().map(read_keys).transpose().map_err(ToolError::failed)?;
@@ -85,10 +85,11 @@ impl FromRemoteArgs {
         };
         let may_repair = restore.wanted.accepts_loss && !self.dry_run && !self.read_only;
         let restored = backup::restore_from_remote_with(&bucket, keys, restore, options).await;
-        if let Some(Err(error)) = folder.filter(|_| may_repair).map(|it| give_to_owner(&it)) {
-            eprintln!("weir: make sure that the brokers can read the new files in {place}: {error}");
+        if let Some(Err(error)) = folder.filter(|_| may_repair).map(|it| fix_ownership(&it)) {
+            eprintln!("weir: make sure that the brokers can read the new files in {url}: {error}");
         }
-        // In a folder, the new file is this user's alone, and the brokers may run as another.
+        // In a directory store, only this user can read the rewritten owner file, and the brokers may run as another
+        // user.
         if let Some((before, path)) = owner
             && path.metadata().is_ok_and(|now| now.ino() != before.ino())
             && let Err(error) = std::fs::set_permissions(&path, before.permissions())
@@ -98,7 +99,7 @@ impl FromRemoteArgs {
         }
         restored.map_err(|error| match error {
             RemoteRestoreError::Restore(error) => ToolError::failed(error),
-            error => ToolError::Failed(format!("{place}: {error}")),
+            error => ToolError::Failed(format!("{url}: {error}")),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! `weir backup`: takes one, and lists, verifies and prunes those of a place. `weir restore` is beside it.
+//! `weir backup`: takes, lists, verifies and prunes backups. Also contains `weir restore`.
 
 mod from_remote;
 mod report;
@@ -83,17 +83,17 @@ struct LocationArgs {
 
 pub(super) fn run(args: &BackupArgs) -> Result<(), ToolError> {
     match &args.command {
-        None => block_on(take(args)),
+        None => block_on(take_backup(args)),
         Some(BackupCommand::List(at)) => block_on(list(at)),
         Some(BackupCommand::Verify { at, backup, all }) => block_on(verify(at, backup.as_deref(), *all)),
         Some(BackupCommand::Prune { at, keep }) => {
-            block_on(async { at.output.show(&backup::prune(&open(&at.place)?, *keep).await?) })
+            block_on(async { at.output.show(&backup::prune(&open_store(&at.place)?, *keep).await?) })
         }
     }
 }
 
-async fn take(args: &BackupArgs) -> Result<(), ToolError> {
-    let store = open(args.place.as_deref().unwrap_or_default())?;
+async fn take_backup(args: &BackupArgs) -> Result<(), ToolError> {
+    let store = open_store(args.place.as_deref().unwrap_or_default())?;
     let source = ClusterSource::new(args.cluster.connect().await?).with_users(args.users);
     let taken = with_progress(async |progress| backup::take(&source, &store, args.full, progress).await).await?;
     let pruned = match args.keep {
@@ -110,27 +110,27 @@ async fn take(args: &BackupArgs) -> Result<(), ToolError> {
     }
 }
 
-/// One that cannot be read hides none of the others.
+/// An unreadable manifest does not prevent listing the other backups.
 async fn list(at: &LocationArgs) -> Result<(), ToolError> {
-    let store = open(&at.place)?;
-    let (mut listed, mut unread) = (Vec::new(), Vec::new());
+    let store = open_store(&at.place)?;
+    let (mut listed, mut errors) = (Vec::new(), Vec::new());
     for id in store.ids().await? {
         match store.manifest(&id).await {
             Ok(manifest) => listed.push(manifest.summary()),
             // Pruned since it was listed.
             Err(Error::Missing(_)) => {}
-            Err(error) => unread.push(error.to_string()),
+            Err(error) => errors.push(error.to_string()),
         }
     }
     at.output.show(&listed)?;
-    match unread.is_empty() {
+    match errors.is_empty() {
         true => Ok(()),
-        false => Err(ToolError::Failed(unread.join("\n"))),
+        false => Err(ToolError::Failed(errors.join("\n"))),
     }
 }
 
 async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), ToolError> {
-    let store = open(&at.place)?;
+    let store = open_store(&at.place)?;
     let chosen = store.choose(id).await?;
     let ids = if all { store.ids().await? } else { vec![chosen] };
     let verified = with_progress(async |progress| backup::verify(&store, ids, progress).await).await?;
@@ -138,21 +138,21 @@ async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), To
     ToolError::reported_if(!verified.problems.is_empty())
 }
 
-/// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.
-fn open(place: &str) -> Result<Store, ToolError> {
+/// Also sets the umask so that only the owner can read new files: a backup contains every record, unencrypted.
+fn open_store(location: &str) -> Result<Store, ToolError> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let place = Location::named_reporting(place, crate::confirm::warn).map_err(ToolError::usage)?;
-    Ok(Store::at(place))
+    let location = Location::named_reporting(location, crate::confirm::warn).map_err(ToolError::usage)?;
+    Ok(Store::at(location))
 }
 
 async fn with_progress<T>(work: impl AsyncFnOnce(backup::Progress<'_>) -> T) -> T {
-    let (shown, done) = (Progress::records(None, true), Cell::new((0, 0)));
+    let (bar, done) = (Progress::records(None, true), Cell::new((0, 0)));
     let add = |records: u64, bytes: u64| {
         done.update(|done| (done.0 + records, done.1 + bytes));
-        shown.set(done.get().0, done.get().1);
+        bar.set(done.get().0, done.get().1);
     };
     let outcome = work(&add).await;
-    shown.finish();
+    bar.finish();
     outcome
 }
 

@@ -1,10 +1,10 @@
-//! What the commands of backups print.
+//! Output of `weir backup` and `weir restore`.
 
 use backup::{Pruned, Restored, RestoredFromRemote, Summary, Taken, Verified};
 use serde::Serialize;
 
-use crate::output::{Cell, Page, Report, Table, counted, human_bytes};
-use crate::time::show_time;
+use crate::output::{Cell, Page, Report, Table, human_bytes, plural};
+use crate::time::format_time;
 
 /// A new backup, and the old ones that were pruned.
 #[derive(Debug, Serialize)]
@@ -17,9 +17,9 @@ pub(super) struct BackupReport {
 impl Report for BackupReport {
     fn draw(&self, page: &mut Page) {
         let it = &self.taken.summary;
-        page.facts([
+        page.fields([
             ("backup", Cell::strong(&it.id)),
-            ("as of", Cell::plain(show_time(it.taken_ms))),
+            ("as of", Cell::plain(format_time(it.taken_ms))),
             ("topics", Cell::plain(it.topics)),
             ("partitions", Cell::plain(it.partitions)),
             ("size", Cell::plain(human_bytes(it.bytes))),
@@ -36,7 +36,7 @@ impl Report for Vec<Summary> {
     fn draw(&self, page: &mut Page) {
         Table::of(self)
             .column("backup", |it| Cell::strong(&it.id))
-            .column("as of", |it| Cell::plain(show_time(it.taken_ms)))
+            .column("as of", |it| Cell::plain(format_time(it.taken_ms)))
             .column(">topics", |it| Cell::plain(it.topics))
             .column(">partitions", |it| Cell::plain(it.partitions))
             .column(">size", |it| Cell::plain(human_bytes(it.bytes)))
@@ -51,7 +51,7 @@ impl Report for Vec<Summary> {
 impl Report for Verified {
     fn draw(&self, page: &mut Page) {
         self.problems.iter().for_each(|problem| page.line(Cell::bad(problem)));
-        page.facts([
+        page.fields([
             ("backups", Cell::plain(self.backups.len())),
             ("files", Cell::plain(self.files)),
             ("size", Cell::plain(human_bytes(self.bytes))),
@@ -88,7 +88,7 @@ impl Report for Restored {
 impl Report for RestoredFromRemote {
     fn draw(&self, page: &mut Page) {
         draw_restored(&self.restored, "state as of", "downloaded", page);
-        let time = |ms: Option<&i64>| Cell::some(ms.copied().map(show_time));
+        let time = |ms: Option<&i64>| Cell::or_dash(ms.copied().map(format_time));
         if !self.tiered_topics.is_empty() {
             page.heading("Tiered topics");
         }
@@ -101,7 +101,7 @@ impl Report for RestoredFromRemote {
                 time(it.end_times_ms.iter().flatten().min())
             })
             .column(">lost, not uploaded", |it| match it.not_uploaded_offsets {
-                Some(count @ 1..) => Cell::bad(format!("at least {}", counted(count as u64, "offset"))),
+                Some(count @ 1..) => Cell::bad(format!("at least {}", plural(count as u64, "offset"))),
                 Some(_) => Cell::plain("none known"),
                 None => Cell::plain("unknown"),
             })
@@ -121,7 +121,7 @@ impl Report for RestoredFromRemote {
 
 fn draw_restored(it: &Restored, as_of: &'static str, size: &'static str, page: &mut Page) {
     let facts = [
-        (as_of, Cell::strong(show_time(it.as_of_ms))),
+        (as_of, Cell::strong(format_time(it.as_of_ms))),
         ("from", Cell::plain(it.backups.join(", "))),
         ("topics", Cell::plain(it.topics)),
         ("partitions", Cell::plain(it.partitions)),
@@ -132,5 +132,5 @@ fn draw_restored(it: &Restored, as_of: &'static str, size: &'static str, page: &
         ("users", Cell::plain(it.users)),
     ];
     let fingerprint = it.fingerprint.iter().map(|it| ("fingerprint", Cell::strong(it)));
-    page.facts(facts.into_iter().chain(fingerprint));
+    page.fields(facts.into_iter().chain(fingerprint));
 }

@@ -7,10 +7,10 @@ use clap::Args;
 use weir_config::encryption::users;
 
 use super::from_remote::FromRemoteArgs;
-use super::{LocationArgs, open, with_progress};
+use super::{LocationArgs, open_store, with_progress};
 use crate::cluster_args::block_on;
 use crate::error::ToolError;
-use crate::log::{KeyArgs, give_to_owner};
+use crate::log::{KeyArgs, fix_ownership};
 use crate::seed_nodes::SeedNodesArgs;
 use crate::time::parse_time;
 
@@ -50,7 +50,7 @@ pub struct RestoreArgs {
 }
 
 pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
-    let store = open(&args.at.place)?;
+    let store = open_store(&args.at.place)?;
     let disk = |dir: &Path| args.key.new_disk(dir);
     let unseal = (args.users_key_file.as_deref())
         .map(|key_file| move |sealed: &[u8]| users::unseal(sealed, key_file).map_err(|error| error.to_string()));
@@ -72,22 +72,22 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         let restoring =
             with_progress(async |progress| Ok(backup::restore(&store, Restore { progress, ..restore }).await?));
         let restored = block_on(restoring)?;
-        hand_over(&args.data_dir)?;
+        chown_data_dir(&args.data_dir)?;
         return args.at.output.show(&restored);
     }
-    let place = &args.at.place;
-    args.remote.confirm(place)?;
+    let location = &args.at.place;
+    args.remote.confirm(location)?;
     let restored = block_on(with_progress(async |progress| {
-        args.remote.restore(place, Restore { progress, ..restore }).await
+        args.remote.restore(location, Restore { progress, ..restore }).await
     }))?;
     if !restored.dry_run {
-        hand_over(&args.data_dir)?;
+        chown_data_dir(&args.data_dir)?;
     }
     args.at.output.show(&restored)
 }
 
-fn hand_over(data_dir: &Path) -> Result<(), ToolError> {
-    give_to_owner(data_dir).map_err(|error| {
+fn chown_data_dir(data_dir: &Path) -> Result<(), ToolError> {
+    fix_ownership(data_dir).map_err(|error| {
         let dir = data_dir.display();
         ToolError::Failed(format!(
             "restored {dir}, but its files are still owned by root: {error}"

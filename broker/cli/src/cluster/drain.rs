@@ -1,4 +1,4 @@
-//! `weir cluster drain`: other nodes take over what one holds, as far as they can.
+//! `weir cluster drain`: moves a node's replicas and leaderships to other nodes, as far as possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
-use super::status::named;
+use super::status::short_list;
 use super::unknown_node;
 use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, counted, id_list};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, plural};
 use client::ClientError;
 use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
@@ -18,10 +18,8 @@ use node::metadata::features::WEIR_VERSION;
 use node::metadata::image::CORDONED;
 use weir_balance::{BrokerState, Goal};
 
-/// Partitions that a request names.
-const AT_ONCE: usize = 1_000;
-/// Between two looks at how far the moves are.
-const PAUSE: Duration = Duration::from_millis(500);
+const PARTITIONS_PER_REQUEST: usize = 1_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the result is checked before a drain fails: a broker's metadata can lag behind the controller's.
 const MAX_CHECKS: usize = 10;
 
@@ -69,7 +67,7 @@ struct Reassignment {
 impl Report for DrainReport {
     fn draw(&self, page: &mut Page) {
         let id = self.node;
-        let count = counted(self.moved.len() as u64, "partition");
+        let count = plural(self.moved.len() as u64, "partition");
         if self.is_planned {
             Table::of(&self.moved)
                 .column("partition", |it| Cell::strong(format!("{}-{}", it.topic, it.partition)))
@@ -79,14 +77,14 @@ impl Report for DrainReport {
             page.line(Cell::plain(format!("moved {count} of node {id}")));
         }
         if !self.tie_breakers.is_empty() {
-            let count = counted(self.tie_breakers.len() as u64, "tie-breaker");
+            let count = plural(self.tie_breakers.len() as u64, "tie-breaker");
             let verb = if self.is_planned { "would leave" } else { "left" };
             page.line(Cell::plain(format!("{count} {verb} node {id}")));
         }
         if !self.without_tie_breaker.is_empty() {
             page.line(Cell::bad(format!(
                 "no node is left for the tie-breaker of {}: add one, then run `weir cluster replicate --tie-breakers`",
-                named(&self.without_tie_breaker)
+                short_list(&self.without_tie_breaker)
             )));
         }
         page.line(match &self.stay[..] {
@@ -98,7 +96,7 @@ impl Report for DrainReport {
                 "{} on node {id}, because there are too few other nodes: add nodes, or lower the replication factor",
                 match stay {
                     [one] => format!("{one} stays"),
-                    all => format!("{} stay", named(all)),
+                    all => format!("{} stay", short_list(all)),
                 }
             )),
         });
@@ -116,8 +114,8 @@ impl Report for UndoReport {
     }
 }
 
-/// Which partitions of a node go where, and which stay. Of those that stay another replica leads. `tables`: topics whose partitions stay
-/// together.
+/// Returns the reassignments that empty `node`, and the partitions that must stay on it; those get another preferred
+/// leader. The partitions of each topic in `tables` remain colocated.
 fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Reassignment>, Vec<String>) {
     let broker = |id, rack, state| weir_balance::Broker {
         id,
@@ -154,8 +152,9 @@ fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) 
     (moved.collect(), plan.stuck.iter().map(name).collect())
 }
 
-/// The topics with their listed replicas. Metadata shows a tie-breaker in place of one of them while it leads.
-fn with_listed(mut topics: Vec<Topic>, states: &BTreeMap<TopicPartition, TieBreakerState>) -> Vec<Topic> {
+/// Returns the topics with their assigned replicas. While a tie-breaker leads, Metadata shows it in place of one of
+/// them.
+fn with_assigned_replicas(mut topics: Vec<Topic>, states: &BTreeMap<TopicPartition, TieBreakerState>) -> Vec<Topic> {
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             if let Some(state) = states.get(&(topic.name.clone(), partition.index)) {
@@ -166,7 +165,7 @@ fn with_listed(mut topics: Vec<Topic>, states: &BTreeMap<TopicPartition, TieBrea
     topics
 }
 
-/// The topics as they will be when the moves are over that are under way.
+/// Returns the topics as they will be after the ongoing reassignments complete.
 fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i32>>) -> Vec<Topic> {
     for topic in &mut topics {
         for partition in &mut topic.partitions {
@@ -178,8 +177,8 @@ fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i3
     topics
 }
 
-/// Says whether a node is kept from new replicas, and from the vote on the metadata.
-async fn cordon(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), ClientError> {
+/// Cordons or uncordons a node. A cordoned node gets no new replicas and is kept out of the metadata quorum.
+async fn set_cordoned(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), ClientError> {
     let change = match is_cordoned {
         true => ConfigChange::Set(CORDONED.to_owned(), "*".to_owned()),
         false => ConfigChange::Unset(CORDONED.to_owned()),
@@ -187,9 +186,9 @@ async fn cordon(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), C
     cluster.alter_configs(&Resource::broker(node), &[change], false).await
 }
 
-/// The nodes that take replicas: not those that were drained before.
+/// Returns the nodes that accept new replicas, which excludes drained nodes.
 async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
-    let mut open = Vec::new();
+    let mut eligible = Vec::new();
     for node in nodes {
         let settings = cluster.configs(&Resource::broker(node.id), false).await?;
         let value = |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref();
@@ -197,10 +196,10 @@ async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, Cl
             .or(value("log.dir"))
             .map_or(1, |all| all.split(',').count());
         if value(CORDONED).is_none_or(|dirs| !node::dirs::are_all_named(dirs, count)) {
-            open.push(node);
+            eligible.push(node);
         }
     }
-    Ok(open)
+    Ok(eligible)
 }
 
 /// The partitions that have a replica or a tie-breaker on a node, except those that are known to `stay`.
@@ -234,12 +233,12 @@ async fn check_drained(cluster: &Cluster, node: i32, stay: &[String]) -> Result<
         if left.is_empty() {
             return Ok(());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(ToolError::Failed(format!(
         "node {node} still has replicas of {}: their reassignments were cancelled or changed, or the replicas are new\n  \
          keep the node running, and run `weir cluster drain {node}` again",
-        named(&left)
+        short_list(&left)
     )))
 }
 
@@ -254,24 +253,24 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         return Err(unknown_node(args.node, nodes.iter().map(|node| node.id)));
     }
     if args.undo {
-        cordon(&cluster, args.node, false).await?;
+        set_cordoned(&cluster, args.node, false).await?;
         return args.output.show(&UndoReport { node: args.node });
     }
-    // One that is away cannot be asked, and gets no replicas anyway.
+    // An offline node cannot be cordoned, but gets no new replicas anyway.
     if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
-        cordon(&cluster, args.node, true).await?;
-        // Until now, new topics could get replicas there.
+        set_cordoned(&cluster, args.node, true).await?;
+        // Reload: topics created before the cordon may have replicas on the node.
         topics = cluster.topics().await?;
     }
-    let topics = after_moves(with_listed(topics, &states), &cluster.reassigned().await?);
+    let topics = after_moves(with_assigned_replicas(topics, &states), &cluster.reassigned().await?);
     let features = cluster.describe().await?.features;
     // Below this level, a query needs one node with the whole table.
     let tables = match features.iter().any(|it| it.name == WEIR_VERSION && it.level >= 2) {
         true => BTreeSet::new(),
         false => tables_among(&cluster, &topics).await?,
     };
-    let open = uncordoned(&cluster, nodes).await?;
-    let (moved, stay) = plan(args.node, &topics, &open, &tables);
+    let eligible = uncordoned(&cluster, nodes).await?;
+    let (moved, stay) = plan(args.node, &topics, &eligible, &tables);
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = moved
         .iter()
         .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()))
@@ -283,10 +282,10 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         .collect();
     targets.sort();
     if !args.dry_run {
-        // A topic's partitions move together, for those of a table have to stay so.
+        // Never split a topic across requests, because a table's partitions must stay colocated.
         let mut left = &targets[..];
         while !left.is_empty() {
-            let count = left.len().min(AT_ONCE);
+            let count = left.len().min(PARTITIONS_PER_REQUEST);
             let last = &left[count - 1].0.0;
             let rest = left[count..].iter().take_while(|((topic, _), _)| topic == last);
             let (now, later) = left.split_at(count + rest.count());
@@ -295,7 +294,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 .await?;
             left = later;
         }
-        let mut said = 0;
+        let mut reported = 0;
         loop {
             let left = cluster.reassigned().await?;
             let is_awaited = |(name, leaving): &(&TopicPartition, &Vec<i32>)| {
@@ -314,19 +313,19 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
             if left == 0 {
                 break;
             }
-            if left != std::mem::replace(&mut said, left) {
-                args.output.tell(&format!(
+            if left != std::mem::replace(&mut reported, left) {
+                args.output.note(&format!(
                     "{left} partitions are being reassigned; Ctrl-C does not cancel the reassignment"
                 ));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         check_drained(&cluster, args.node, &stay).await?;
     }
     let name = |(topic, index): &TopicPartition| format!("{topic}-{index}");
-    let loses_it = |(partition, listed): &&(TopicPartition, Vec<i32>)| {
-        let has_room = open.iter().any(|it| it.id != args.node && !listed.contains(&it.id));
-        !has_room
+    let loses_tie_breaker = |(partition, listed): &&(TopicPartition, Vec<i32>)| {
+        let has_candidate = eligible.iter().any(|it| it.id != args.node && !listed.contains(&it.id));
+        !has_candidate
             && states
                 .get(partition)
                 .and_then(|it| it.broker)
@@ -336,7 +335,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         tie_breakers: tie_breakers.iter().map(|(partition, _)| name(partition)).collect(),
         without_tie_breaker: targets
             .iter()
-            .filter(loses_it)
+            .filter(loses_tie_breaker)
             .map(|(partition, _)| name(partition))
             .collect(),
         node: args.node,
@@ -389,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_leaving_is_not_called_back() {
+    fn plan_excludes_replicas_being_removed() {
         let leaving = BTreeMap::from([(("t".to_owned(), 0), vec![4])]);
         let topics = after_moves(vec![topic(&[&[1, 2, 4]])], &leaving);
         let (moved, _) = plan(2, &topics, &[node(1, None), node(3, None)], &BTreeSet::new());
@@ -397,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_go_to_the_node_that_has_least_and_to_another_rack() {
+    fn prefers_least_loaded_node_and_distinct_racks() {
         let four = [node(1, None), node(2, None), node(3, None), node(4, None)];
         let (moved, stay) = planned(&[&[2, 1], &[1, 2], &[1, 3]], &four);
         assert_eq!((moved, stay), (vec![vec![4, 1], vec![1, 3]], vec![]));
@@ -411,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_and_tie_breakers_are_left_over_unless_they_were_to_stay() {
+    fn reports_unexpected_remaining_replicas_and_tie_breakers() {
         let topics = [topic(&[&[1, 2], &[1, 3], &[1, 3], &[2, 3], &[1, 3]])];
         let states = BTreeMap::from([
             (("t".to_owned(), 1), TieBreakerState::new(Some(2), vec![1, 3])),
@@ -423,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_stays_together() {
+    fn keeps_table_partitions_colocated() {
         let three = [node(1, None), node(2, None), node(3, None)];
         let topics = [topic(&[&[2], &[2]])];
         let of = |tables: &[&str]| {
@@ -435,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_else_can_take_is_led_by_another() {
+    fn immovable_replica_gives_up_preferred_leadership() {
         let three = [node(1, None), node(2, None), node(3, None)];
         let (moved, stay) = planned(&[&[2, 1, 3], &[1, 3, 2]], &three);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `weir cluster health`: whether somebody has to act, and how.
+//! `weir cluster health`: reports problems and how to fix them.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::{peer_links, ready};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, counted};
-use crate::signals::stopped;
-use crate::time::show_time;
+use crate::output::{Cell, OutputArgs, Page, Report, plural};
+use crate::signals::shutdown_signal;
+use crate::time::format_time;
 use client::Cluster;
 use weir_config::HostPort;
 use weir_health::{Facts, Finding, Severity, cluster_findings, facts_of, group_by_cause, table_findings};
@@ -36,7 +36,7 @@ pub(super) struct HealthArgs {
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Health {
-    /// Whether nobody has to act; warnings may be there.
+    /// True if there are no problems. There may be warnings.
     healthy: bool,
     brokers: usize,
     topics: usize,
@@ -46,7 +46,7 @@ struct Health {
 
 impl Report for Health {
     fn draw(&self, page: &mut Page) {
-        let named = |count: usize, what: &str| counted(count as u64, what);
+        let named = |count: usize, what: &str| plural(count as u64, what);
         let count = |severity, what| {
             let count = self.findings.iter().filter(|it| it.severity == severity).count();
             (count > 0).then(|| named(count, what))
@@ -80,12 +80,11 @@ impl Report for Health {
 }
 
 impl Health {
-    fn verdict(&self) -> Result<(), ToolError> {
+    fn exit_result(&self) -> Result<(), ToolError> {
         ToolError::reported_if(!self.healthy)
     }
 }
 
-/// Runs `weir cluster health`.
 pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     if args.ready {
         return ready::run(&args.admin, &args.output);
@@ -93,15 +92,15 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     block_on(async {
         let Some(seconds) = args.watch else {
             let cluster = args.cluster.connect().await?;
-            let health = look(&cluster, &args.cluster).await?;
+            let health = check_health(&cluster, &args.cluster).await?;
             args.output.show(&health)?;
-            return health.verdict();
+            return health.exit_result();
         };
         let mut last: Option<Result<Health, String>> = None;
         let watching = async {
             loop {
                 let health = match args.cluster.connect().await {
-                    Ok(cluster) => look(&cluster, &args.cluster).await,
+                    Ok(cluster) => check_health(&cluster, &args.cluster).await,
                     Err(problem) => Err(problem),
                 };
                 let health = match health {
@@ -110,7 +109,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
                     Ok(health) => Ok(health),
                 };
                 if last.as_ref() != Some(&health) {
-                    args.output.tell(&show_time(Timestamp::now().as_millisecond()));
+                    args.output.note(&format_time(Timestamp::now().as_millisecond()));
                     match &health {
                         Ok(health) => {
                             if let Err(problem) = args.output.show(health) {
@@ -126,30 +125,30 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
         };
         tokio::select! {
             problem = watching => return Err(problem),
-            // That is how a watch ends, and its status is that of the last look.
-            () = stopped() => {}
+            // A signal ends `--watch` normally. The exit status is that of the last check.
+            () = shutdown_signal() => {}
         }
         match last {
-            Some(Ok(health)) => health.verdict(),
+            Some(Ok(health)) => health.exit_result(),
             _ => Err(ToolError::Reported),
         }
     })
 }
 
 /// The findings with their subjects, most severe first, for `weir doctor`.
-pub(crate) async fn findings(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<(String, Finding)>, ToolError> {
-    let findings = look(cluster, place).await?.findings;
+pub(crate) async fn findings(cluster: &Cluster, args: &ClusterArgs) -> Result<Vec<(String, Finding)>, ToolError> {
+    let findings = check_health(cluster, args).await?.findings;
     let grouped = group_by_cause(&findings).into_iter();
     Ok(grouped.map(|(subject, finding)| (subject, finding.clone())).collect())
 }
 
-async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {
-    let facts = facts(cluster, place).await?;
+async fn check_health(cluster: &Cluster, args: &ClusterArgs) -> Result<Health, ToolError> {
+    let facts = collect_facts(cluster, args).await?;
     let mut findings = cluster_findings(&facts);
     findings.extend(table_findings(cluster, &facts).await);
     findings.extend(weir_health::stall_findings(cluster, &facts).await);
     findings.extend(weir_health::balance_finding(cluster, &facts).await);
-    findings.extend(crate::remote::report::findings(cluster, place, &facts).await);
+    findings.extend(crate::remote::report::findings(cluster, args, &facts).await);
     findings.sort();
     Ok(Health {
         healthy: findings.iter().all(|finding| finding.severity == Severity::Warning),
@@ -160,14 +159,14 @@ async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolErro
     })
 }
 
-async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolError> {
+async fn collect_facts(cluster: &Cluster, args: &ClusterArgs) -> Result<Facts, ToolError> {
     let facts = facts_of(cluster).await?;
-    let answering = facts
+    let reachable = facts
         .nodes
         .iter()
         .filter(|node| facts.disks.dirs.iter().any(|dir| dir.broker == node.id));
-    // Where HTTP is switched off, the rest is still judged.
-    let all = peer_links::ask_each(place, answering.filter(|_| facts.disks.are_of_nodes)).await?;
-    let status = peer_links::best_informed(all);
+    // If HTTP is disabled, the other checks still run.
+    let all = peer_links::fetch_statuses(args, reachable.filter(|_| facts.disks.are_of_nodes)).await?;
+    let status = peer_links::merge_statuses(all);
     Ok(Facts { status, ..facts })
 }

@@ -1,4 +1,4 @@
-//! `weir cluster`, and whether it is in health.
+//! `weir cluster` and its subcommands.
 
 mod drain;
 pub(super) mod health;
@@ -78,7 +78,7 @@ struct Description {
     partitions: usize,
     partitions_without_leader: usize,
     partitions_not_in_sync: usize,
-    /// Partitions that a broker has and does not serve; only Weir tells.
+    /// Partitions that a broker hosts but cannot serve. Only Weir reports these.
     partitions_out_of_service: usize,
     features: Vec<Feature>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -111,9 +111,9 @@ struct Api {
 
 impl Report for Description {
     fn draw(&self, page: &mut Page) {
-        page.facts([
-            ("cluster", Cell::some(self.cluster_id.as_ref())),
-            ("controller", Cell::some(self.controller)),
+        page.fields([
+            ("cluster", Cell::or_dash(self.cluster_id.as_ref())),
+            ("controller", Cell::or_dash(self.controller)),
             ("topics", Cell::plain(self.topics)),
             ("partitions", Cell::plain(self.partitions)),
             (
@@ -128,7 +128,7 @@ impl Report for Description {
             .column(">id", |it| Cell::strong(it.id))
             .column("host", |it| Cell::plain(&it.host))
             .column(">port", |it| Cell::plain(it.port))
-            .column("rack", |it| Cell::some(it.rack.as_ref()))
+            .column("rack", |it| Cell::or_dash(it.rack.as_ref()))
             .column(">leads", |it| Cell::plain(it.leads))
             .column(">replicas", |it| Cell::plain(it.replicas))
             .draw(page);
@@ -152,7 +152,6 @@ impl Report for Description {
     }
 }
 
-/// Runs `weir cluster`.
 pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
     match &args.command {
         Some(ClusterCommand::Health(args)) => health::run(args),
@@ -206,7 +205,7 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         apis: info.apis.into_iter().filter(|_| args.apis).map(api).collect(),
     })?;
     if without_leader + out_of_service + disks.silent.len() > 0 {
-        args.output.tell("the cluster has problems: run `weir cluster health`");
+        args.output.note("the cluster has problems: run `weir cluster health`");
     }
     Ok(())
 }

@@ -13,33 +13,34 @@ use crate::error::ToolError;
 use crate::http_client::HttpClient;
 
 /// How long a frozen node delays the result.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The status as each of these nodes gives it. Those that do not answer, or have HTTP switched off, are left out.
-pub(super) async fn ask_each<'n>(
-    place: &ClusterArgs,
+/// Fetches the cluster status from each node. Skips nodes that do not respond or have HTTP disabled.
+pub(super) async fn fetch_statuses<'n>(
+    args: &ClusterArgs,
     nodes: impl Iterator<Item = &'n Node>,
 ) -> Result<Vec<(i32, Status)>, ToolError> {
-    let mut asking = Vec::new();
+    let mut requests = Vec::new();
     for node in nodes {
-        let (id, http) = (node.id, HttpClient::new(place)?.at(node.address.clone()));
-        asking.push(async move { Some((id, timeout(ANSWER_TIMEOUT, status::ask_at(&http)).await.ok()?.ok()?)) });
+        let (id, http) = (node.id, HttpClient::new(args)?.at(node.address.clone()));
+        requests.push(async move { Some((id, timeout(NODE_TIMEOUT, status::fetch_at(&http)).await.ok()?.ok()?)) });
     }
-    Ok(join_all(asking).await.into_iter().flatten().collect())
+    Ok(join_all(requests).await.into_iter().flatten().collect())
 }
 
-/// The relayed links of all nodes that can be asked.
-pub(super) async fn relayed(place: &ClusterArgs) -> Vec<RelayedLink> {
+/// Returns the relayed links of all reachable nodes.
+pub(super) async fn relayed_links(args: &ClusterArgs) -> Vec<RelayedLink> {
     let all = async {
-        let nodes = place.connect().await?.describe().await?.nodes;
-        ask_each(place, nodes.iter()).await
+        let nodes = args.connect().await?.describe().await?.nodes;
+        fetch_statuses(args, nodes.iter()).await
     };
     let all = all.await.unwrap_or_default();
     all.into_iter().flat_map(|(_, status)| status.relayed).collect()
 }
 
-/// The status that the controller gives, which hears a majority, or else the node that hears most; with the broken links of all.
-pub(super) fn best_informed(mut all: Vec<(i32, Status)>) -> Option<Status> {
+/// Returns the status from the controller, which reaches a majority, or else from the node that sees the most live
+/// nodes. Adds the broken links of all nodes.
+pub(super) fn merge_statuses(mut all: Vec<(i32, Status)>) -> Option<Status> {
     let relayed = all.iter_mut().flat_map(|(_, it)| std::mem::take(&mut it.relayed));
     let relayed = relayed.collect();
     let has_answered = |id| all.iter().any(|(answered, _)| *answered == id);
@@ -49,8 +50,8 @@ pub(super) fn best_informed(mut all: Vec<(i32, Status)>) -> Option<Status> {
     });
     let unheard = unheard.collect();
     let rank = |(id, it): &(i32, Status)| {
-        let heard = it.nodes.iter().filter(|node| node.lives).count();
-        (it.controller == Some(*id), it.controller.is_some(), heard)
+        let live = it.nodes.iter().filter(|node| node.lives).count();
+        (it.controller == Some(*id), it.controller.is_some(), live)
     };
     let (_, best) = all.into_iter().max_by_key(rank)?;
     Some(Status {
@@ -76,11 +77,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_hears_nobody_is_not_believed_and_its_links_are_named() {
+    fn ignores_status_of_isolated_node_and_reports_its_links() {
         let whole = || status(Some(3), &[1, 2, 3]);
-        let best = best_informed(vec![(1, whole()), (2, status(None, &[2])), (3, whole())]).unwrap();
+        let best = merge_statuses(vec![(1, whole()), (2, status(None, &[2])), (3, whole())]).unwrap();
         assert_eq!(best.controller, Some(3));
-        // Node 4 does not run.
+        // Node 4 is down.
         assert_eq!(best.unheard, [(1, 2), (3, 2)]);
     }
 }

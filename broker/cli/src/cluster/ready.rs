@@ -11,12 +11,11 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 use client::in_words;
 use weir_config::HostPort;
 
-/// How long connecting, and then each part of the answer, may take.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The longest answer that is read.
-const MAX_BYTES: u64 = 1 << 20;
+/// Applies to connecting, and to each read and write.
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 
-/// What `/readyz` says: a line each.
+/// The response of `/readyz`, which has one reason per line.
 #[derive(Debug, Serialize)]
 struct Readiness {
     ready: bool,
@@ -32,9 +31,9 @@ impl Report for Readiness {
     }
 }
 
-/// Prints what the broker says; a failure unless it serves.
+/// Prints the broker's readiness. Fails if the broker is not ready.
 pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError> {
-    let (is_ready, body) = ask(admin).map_err(|problem| {
+    let (is_ready, body) = fetch_readiness(admin).map_err(|problem| {
         let problem = in_words(&problem);
         ToolError::Failed(format!(
             "cannot check readiness at {admin}: {problem}\n  pass the broker's admin address (weir.admin.listen) with --admin"
@@ -51,34 +50,34 @@ pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError
     ToolError::reported_if(!is_ready)
 }
 
-fn ask(admin: &HostPort) -> std::io::Result<(bool, String)> {
+fn fetch_readiness(admin: &HostPort) -> std::io::Result<(bool, String)> {
     let mut last = std::io::Error::other("cannot resolve the host name");
     for address in (admin.host.as_str(), admin.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, PATIENCE) {
-            Ok(stream) => return exchange(stream, admin),
+        match TcpStream::connect_timeout(&address, IO_TIMEOUT) {
+            Ok(stream) => return get_readyz(stream, admin),
             Err(problem) => last = problem,
         }
     }
     Err(last)
 }
 
-fn exchange(mut stream: TcpStream, admin: &HostPort) -> std::io::Result<(bool, String)> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn get_readyz(mut stream: TcpStream, admin: &HostPort) -> std::io::Result<(bool, String)> {
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
     write!(
         stream,
         "GET /readyz HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n"
     )?;
-    let mut answer = Vec::new();
-    stream.take(MAX_BYTES).read_to_end(&mut answer)?;
-    let answer = String::from_utf8_lossy(&answer);
-    let parsed = parse(&answer).map(|(status, body)| (status == 200, body.to_owned()));
+    let mut response = Vec::new();
+    stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response)?;
+    let response = String::from_utf8_lossy(&response);
+    let parsed = parse(&response).map(|(status, body)| (status == 200, body.to_owned()));
     parsed.ok_or_else(|| std::io::Error::other("the response is not from a Weir admin port"))
 }
 
-/// Status and body; only these two statuses are answers of `/readyz`.
-fn parse(answer: &str) -> Option<(u16, &str)> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+/// Returns the status and body, or `None` for a status that `/readyz` never sends.
+fn parse(response: &str) -> Option<(u16, &str)> {
+    let (head, body) = response.split_once("\r\n\r\n")?;
     let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse().ok()?;
     matches!(status, 200 | 503).then_some((status, body))
 }
@@ -88,7 +87,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn only_an_answer_of_readyz_counts() {
+    fn rejects_responses_not_from_readyz() {
         assert_eq!(parse("HTTP/1.1 200 OK\r\na: b\r\n\r\nready\n"), Some((200, "ready\n")));
         assert_eq!(
             parse("HTTP/1.1 503 Service Unavailable\r\n\r\nnot ready: x\n"),

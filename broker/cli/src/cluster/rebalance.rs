@@ -1,4 +1,4 @@
-//! `weir cluster rebalance`: has the controller plan and run a rebalance, and follows its progress.
+//! `weir cluster rebalance`: asks the controller to plan and run a rebalance, and follows its progress.
 
 use std::time::{Duration, Instant};
 
@@ -9,17 +9,14 @@ use node::metadata::rebalance::{
 };
 use serde::Serialize;
 
-use super::status::named;
+use super::status::short_list;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, counted, human_bytes, id_list};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list, plural};
 
-/// Between two requests for the progress.
-const POLL: Duration = Duration::from_millis(300);
-/// Between two lines about it, at least.
-const PRINT_EACH: Duration = Duration::from_secs(2);
-/// The moves that a table shows.
-const MAX_SHOWN: usize = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const MIN_PRINT_INTERVAL: Duration = Duration::from_secs(2);
+const MAX_MOVES_SHOWN: usize = 20;
 
 #[derive(Debug, Args)]
 pub(super) struct RebalanceArgs {
@@ -48,14 +45,13 @@ struct PlanReport {
     stuck: Vec<String>,
     without_room: Vec<i32>,
     waiting_for: Vec<i32>,
-    /// The rebalance that is running.
     running: Option<Job>,
 }
 
 #[derive(Debug, Serialize)]
 struct RunReport {
     state: JobState,
-    /// As they were at the start, and as they are now.
+    /// Each broker's load before and after the rebalance.
     brokers: Vec<BrokerChange>,
     moved: Amount,
     unfinished: u64,
@@ -75,8 +71,8 @@ struct CancelReport {
 pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     if args.cancel {
-        let before = supported(cluster.query_rebalance(Query::Status).await?)?;
-        let after = supported(cluster.command_rebalance(Command::Cancel).await?)?;
+        let before = require_supported(cluster.query_rebalance(Query::Status).await?)?;
+        let after = require_supported(cluster.command_rebalance(Command::Cancel).await?)?;
         return args.output.show(&CancelReport {
             cancelled: before.job.is_some_and(|job| job.is_running()),
             continuing: after.moving,
@@ -116,7 +112,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
     ToolError::reported_if(job.state != JobState::Done)
 }
 
-fn supported<T>(response: Option<T>) -> Result<T, ToolError> {
+fn require_supported<T>(response: Option<T>) -> Result<T, ToolError> {
     response.ok_or_else(|| {
         let message = "this cluster cannot rebalance itself: it runs Apache Kafka or an earlier release of Weir";
         ToolError::Failed(message.to_owned())
@@ -124,62 +120,62 @@ fn supported<T>(response: Option<T>) -> Result<T, ToolError> {
 }
 
 async fn preview(cluster: &Cluster, query: Query) -> Result<(Option<Job>, Preview), ToolError> {
-    let status = supported(cluster.query_rebalance(query).await?)?;
-    Ok((status.job, supported(status.preview)?))
+    let status = require_supported(cluster.query_rebalance(query).await?)?;
+    Ok((status.job, require_supported(status.preview)?))
 }
 
-/// Returns the job when it has ended. If another has started in the meantime, that one is followed.
+/// Returns the job after it has ended. If a newer job starts meanwhile, follows that job instead.
 async fn start_and_follow(cluster: &Cluster, args: &RebalanceArgs) -> Result<Job, ToolError> {
     let start = Command::Start {
         bytes_per_second: args.throttle,
     };
     let Status {
         job, bytes_per_second, ..
-    } = supported(cluster.command_rebalance(start).await?)?;
-    let mut job = supported(job)?;
-    args.output.tell(&format!(
+    } = require_supported(cluster.command_rebalance(start).await?)?;
+    let mut job = require_supported(job)?;
+    args.output.note(&format!(
         "rebalancing at up to {}/s per broker; it continues after Ctrl-C, until `weir cluster rebalance --cancel`",
         human_bytes(job.bytes_per_second.unwrap_or(bytes_per_second))
     ));
     let mut printed: Option<(String, Instant)> = None;
     while job.is_running() {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let status = cluster.query_rebalance(Query::Status).await.inspect_err(|_| {
             args.output
-                .tell("the rebalance continues: run this command again to follow it");
+                .note("the rebalance continues: run this command again to follow it");
         })?;
         // A deposed controller may not know of this job.
-        if let Some(newer) = supported(status)?.job.filter(|it| it.id >= job.id) {
+        if let Some(newer) = require_supported(status)?.job.filter(|it| it.id >= job.id) {
             job = newer;
         }
-        let line = progress(&job);
+        let line = progress_line(&job);
         let is_due = printed
             .as_ref()
-            .is_none_or(|(last, at)| *last != line && at.elapsed() >= PRINT_EACH);
+            .is_none_or(|(last, at)| *last != line && at.elapsed() >= MIN_PRINT_INTERVAL);
         if is_due && job.is_running() && (job.planned.replicas > 0 || !job.waiting_for.is_empty()) {
-            args.output.tell(&line);
+            args.output.note(&line);
             printed = Some((line, Instant::now()));
         }
     }
     Ok(job)
 }
 
-fn progress(job: &Job) -> String {
+fn progress_line(job: &Job) -> String {
     let (moved, planned) = (job.moved, job.planned);
     let line = format!(
         "moved {} of {}, {} of {}",
         moved.replicas,
-        counted(planned.replicas, "replica"),
+        plural(planned.replicas, "replica"),
         human_bytes(moved.bytes),
         human_bytes(planned.bytes)
     );
     match &job.waiting_for[..] {
         [] => line,
-        ids => format!("{line}; {}", waiting(ids)),
+        ids => format!("{line}; {}", waiting_message(ids)),
     }
 }
 
-fn waiting(ids: &[i32]) -> String {
+fn waiting_message(ids: &[i32]) -> String {
     let brokers = if ids.len() == 1 { "broker" } else { "brokers" };
     format!(
         "balancing waits for {brokers} {} to return, to be cordoned, or to count as dead (weir.rebalance.dead.broker.ms, if \
@@ -188,12 +184,8 @@ fn waiting(ids: &[i32]) -> String {
     )
 }
 
-fn amount(amount: Amount) -> String {
-    format!(
-        "{} ({})",
-        counted(amount.replicas, "replica"),
-        human_bytes(amount.bytes)
-    )
+fn format_amount(amount: Amount) -> String {
+    format!("{} ({})", plural(amount.replicas, "replica"), human_bytes(amount.bytes))
 }
 
 fn draw_brokers(page: &mut Page, brokers: &[BrokerChange]) {
@@ -204,7 +196,7 @@ fn draw_brokers(page: &mut Page, brokers: &[BrokerChange]) {
     let counts = |before: u64, after: u64| change(before.to_string(), after.to_string());
     Table::of(brokers)
         .column(">broker", |it| Cell::strong(it.id))
-        .column("rack", |it| Cell::some(it.rack.as_ref()))
+        .column("rack", |it| Cell::or_dash(it.rack.as_ref()))
         .column("state", |it| Cell::plain(&it.state))
         .column(">replicas", |it| counts(it.before.replicas, it.after.replicas))
         .column(">leaders", |it| counts(it.before.leaders, it.after.leaders))
@@ -219,12 +211,12 @@ fn draw_stuck(page: &mut Page, stuck: &[String]) {
         page.line(Cell::bad(format!(
             "cannot be moved off cordoned or dead brokers: {}. They have no leader, are being reassigned, or no other broker \
              can take them",
-            named(stuck)
+            short_list(stuck)
         )));
     }
 }
 
-fn draw_without_room(page: &mut Page, ids: &[i32]) {
+fn draw_low_disk_space(page: &mut Page, ids: &[i32]) {
     if !ids.is_empty() {
         page.line(Cell::bad(format!(
             "no data moves to {} {}: the free disk space is below weir.rebalance.disk.reserve.percent. Free space, or lower that setting",
@@ -239,32 +231,32 @@ impl Report for PlanReport {
         draw_brokers(page, &self.brokers);
         if !self.moves.is_empty() {
             page.heading("moves");
-            Table::of(&self.moves[..self.moves.len().min(MAX_SHOWN)])
+            Table::of(&self.moves[..self.moves.len().min(MAX_MOVES_SHOWN)])
                 .column("partition", |it| Cell::strong(format!("{}-{}", it.topic, it.partition)))
                 .column("from", |it| Cell::plain(id_list(&it.from)))
                 .column("to", |it| Cell::plain(id_list(&it.to)))
                 .column(">copies", |it| Cell::plain(human_bytes(it.bytes)))
                 .draw(page);
         }
-        if self.moves.len() > MAX_SHOWN {
-            let more = self.moves.len() - MAX_SHOWN;
+        if self.moves.len() > MAX_MOVES_SHOWN {
+            let more = self.moves.len() - MAX_MOVES_SHOWN;
             page.line(Cell::plain(format!("and {more} more; --output json lists all")));
         }
-        let is_hindered = !self.stuck.is_empty() || !self.waiting_for.is_empty() || !self.without_room.is_empty();
+        let is_blocked = !self.stuck.is_empty() || !self.waiting_for.is_empty() || !self.without_room.is_empty();
         if !self.moves.is_empty() || self.leader_changes > 0 {
-            let leaders = counted(self.leader_changes, "leader");
+            let leaders = plural(self.leader_changes, "leader");
             page.line(Cell::plain(format!(
                 "would move {} and change {leaders}",
-                amount(self.copies)
+                format_amount(self.copies)
             )));
-        } else if !is_hindered && self.running.is_none() {
+        } else if !is_blocked && self.running.is_none() {
             page.line(Cell::good("the cluster is balanced"));
         }
         draw_stuck(page, &self.stuck);
-        draw_without_room(page, &self.without_room);
+        draw_low_disk_space(page, &self.without_room);
         match &self.running {
-            Some(job) => page.line(Cell::strong(format!("a rebalance is running: {}", progress(job)))),
-            None if !self.waiting_for.is_empty() => page.line(Cell::bad(waiting(&self.waiting_for))),
+            Some(job) => page.line(Cell::strong(format!("a rebalance is running: {}", progress_line(job)))),
+            None if !self.waiting_for.is_empty() => page.line(Cell::bad(waiting_message(&self.waiting_for))),
             None => {}
         }
     }
@@ -273,7 +265,7 @@ impl Report for PlanReport {
 impl Report for RunReport {
     fn draw(&self, page: &mut Page) {
         draw_brokers(page, &self.brokers);
-        let moved = amount(self.moved);
+        let moved = format_amount(self.moved);
         page.line(match self.state {
             JobState::Done if self.without_room.is_empty() => {
                 Cell::good(format!("moved {moved}; the cluster is balanced"))
@@ -282,13 +274,13 @@ impl Report for RunReport {
             JobState::Cancelled => Cell::bad(format!("the rebalance was cancelled after moving {moved}")),
             _ => Cell::bad(format!(
                 "moved {moved}, but could not finish {}: check `weir cluster health`, then run this command again",
-                counted(self.unfinished, "partition")
+                plural(self.unfinished, "partition")
             )),
         });
         if self.state == JobState::Incomplete {
             draw_stuck(page, &self.stuck);
         }
-        draw_without_room(page, &self.without_room);
+        draw_low_disk_space(page, &self.without_room);
     }
 }
 
@@ -301,7 +293,7 @@ impl Report for CancelReport {
         if self.continuing > 0 {
             page.line(Cell::plain(format!(
                 "{} will finish: a move cannot return to a broker that is down",
-                counted(self.continuing, "move")
+                plural(self.continuing, "move")
             )));
         }
         if self.continuous {

@@ -1,9 +1,9 @@
-//! `weir cluster replace`: the disk of a node is lost, and the next empty one takes its place.
+//! `weir cluster replace`: lets an empty node take over from a node whose disk is lost.
 
 use clap::Args;
 use serde::Serialize;
 
-use super::status::{self, named};
+use super::status::{self, short_list};
 use super::unknown_node;
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
@@ -27,7 +27,7 @@ pub(super) struct ReplaceArgs {
 #[derive(Debug, Serialize)]
 struct ReplaceReport {
     node: i32,
-    /// Whether it had replicas or a reserved vote, which the next empty directory takes over.
+    /// Whether the node had replicas or a reserved vote, which its replacement takes over.
     to_be_replaced: bool,
 }
 
@@ -45,13 +45,13 @@ impl Report for ReplaceReport {
 }
 
 pub(super) async fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
-    let before = status::ask(&args.cluster).await?;
+    let before = status::fetch(&args.cluster).await?;
     let node = before.nodes.iter().find(|node| node.id == args.node);
     let node = node.ok_or_else(|| unknown_node(args.node, before.nodes.iter().map(|node| node.id)))?;
     if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
         let question = format!(
             "{} cannot elect a leader without the data of node {}, except by `weir cluster recover`. Discard that data?",
-            named(&node.not_spread),
+            short_list(&node.not_spread),
             args.node
         );
         confirm(args.yes, &question)?;

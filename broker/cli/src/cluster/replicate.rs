@@ -1,4 +1,4 @@
-//! `weir cluster replicate`: gives topics more replicas, such as those that a broker has brought which was alone, or was restored.
+//! `weir cluster replicate`: adds replicas to topics, such as those of a formerly standalone or restored broker.
 
 mod tie_breakers;
 
@@ -14,10 +14,8 @@ use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 
-/// Partitions in one request.
-const MOVED_AT_ONCE: usize = 500;
-/// Between two looks whether the new replicas have everything.
-const LOOK_EACH: Duration = Duration::from_millis(200);
+const PARTITIONS_PER_REQUEST: usize = 500;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(super) struct ReplicateArgs {
@@ -48,13 +46,13 @@ impl ReplicateArgs {
 #[derive(Debug, Serialize)]
 struct ReplicateReport {
     replication_factor: usize,
-    /// Partitions that had fewer.
+    /// The number of partitions that got new replicas.
     partitions: usize,
 }
 
 impl Report for ReplicateReport {
     fn draw(&self, page: &mut Page) {
-        page.facts([
+        page.fields([
             ("replicas", Cell::plain(self.replication_factor)),
             ("partitions changed", Cell::plain(self.partitions)),
         ]);
@@ -78,9 +76,9 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
                  --replication-factor"
         )));
     }
-    let mut held: BTreeMap<i32, usize> = BTreeMap::new();
+    let mut load: BTreeMap<i32, usize> = BTreeMap::new();
     for id in topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas) {
-        *held.entry(*id).or_default() += 1;
+        *load.entry(*id).or_default() += 1;
     }
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
     for topic in topics.iter().filter(|topic| args.selects(topic)) {
@@ -90,25 +88,25 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
                 Some(state) => state.listed.iter().copied().chain(state.broker).collect(),
                 None => partition.replicas.clone(),
             };
-            grow(&mut replicas, wanted, &nodes, &mut held);
-            // The first one leads before long.
+            add_replicas(&mut replicas, wanted, &nodes, &mut load);
+            // Rotate to spread leadership: the first replica is the preferred leader.
             replicas.rotate_left(targets.len() % wanted);
             targets.push(((topic.name.clone(), partition.index), replicas));
         }
     }
-    for some in targets.chunks(MOVED_AT_ONCE) {
-        cluster.reassign(some).await?;
+    for chunk in targets.chunks(PARTITIONS_PER_REQUEST) {
+        cluster.reassign(chunk).await?;
     }
     if !targets.is_empty() {
         args.output
-            .tell("waiting for the new replicas to catch up; Ctrl-C does not cancel the reassignment");
+            .note("waiting for the new replicas to catch up; Ctrl-C does not cancel the reassignment");
     }
     loop {
         let moving = cluster.reassigned().await?;
         if !targets.iter().any(|(partition, _)| moving.contains_key(partition)) {
             break;
         }
-        tokio::time::sleep(LOOK_EACH).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     args.output.show(&ReplicateReport {
         replication_factor: wanted,
@@ -116,16 +114,17 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
     })
 }
 
-/// Adds brokers in the racks that have fewest of these replicas, and of those the ones that hold least.
-fn grow(replicas: &mut Vec<i32>, wanted: usize, nodes: &[Node], held: &mut BTreeMap<i32, usize>) {
+/// Adds brokers until there are `wanted` replicas. Prefers racks with the fewest of these replicas, then brokers with
+/// the fewest replicas overall.
+fn add_replicas(replicas: &mut Vec<i32>, wanted: usize, nodes: &[Node], load: &mut BTreeMap<i32, usize>) {
     while replicas.len() < wanted {
         let (used, free): (Vec<&Node>, Vec<&Node>) = nodes.iter().partition(|node| replicas.contains(&node.id));
         let in_rack = |node: &Node| used.iter().filter(|other| other.rack == node.rack).count();
         let best = free
             .into_iter()
-            .min_by_key(|node| (in_rack(node), held.get(&node.id).copied()));
+            .min_by_key(|node| (in_rack(node), load.get(&node.id).copied()));
         let Some(best) = best else { return };
         replicas.push(best.id);
-        *held.entry(best.id).or_default() += 1;
+        *load.entry(best.id).or_default() += 1;
     }
 }

@@ -6,19 +6,19 @@ use clap::Args;
 use weir_health::status::{NodeStatus, RelayedLink, Status};
 
 use super::peer_links;
-use super::status::{self, named};
+use super::status::{self, short_list};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 
-/// Between two questions.
-const PAUSE: Duration = Duration::from_millis(250);
-/// So long a node has to be spared: one that has stopped counts for three more seconds.
-const HOLDS_FOR: Duration = Duration::from_secs(4);
-/// Where a container has its id: a hook there has no shell that would put it on the command line.
-const OWN_ID: &str = "KAFKA_NODE_ID";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a node must remain safe to stop, because another node that just stopped still counts as alive for three
+/// seconds.
+const STABLE_PERIOD: Duration = Duration::from_secs(4);
+/// Supplies the node id in a container, whose lifecycle hooks have no shell to expand it on the command line.
+const ID_VAR: &str = "KAFKA_NODE_ID";
 
 #[derive(Debug, Args)]
-pub(super) struct SpareArgs {
+pub(super) struct SafeToStopArgs {
     /// Exit with status 1 unless this node is safe to stop; ID defaults to KAFKA_NODE_ID
     #[arg(long, value_name = "ID", num_args = 0..=1)]
     spare: Option<Option<i32>>,
@@ -27,41 +27,44 @@ pub(super) struct SpareArgs {
     wait: Option<u64>,
 }
 
-impl SpareArgs {
-    /// How the cluster stands when the node can be spared or the time is over, and how the command is to end.
-    pub(super) async fn awaited(&self, cluster: &ClusterArgs) -> Result<(Status, Result<(), ToolError>), ToolError> {
-        let own = || std::env::var(OWN_ID).ok()?.trim().parse().ok();
-        let unnamed = || ToolError::Usage(format!("{OWN_ID} is not set to a node id: pass one, as in --spare 2"));
-        let id = self.spare.map(|id| id.or_else(own).ok_or_else(unnamed)).transpose()?;
-        let end = Instant::now() + Duration::from_secs(self.wait.unwrap_or(0));
-        let mut spared_since = None;
+impl SafeToStopArgs {
+    /// Waits until the node is safe to stop or `--wait` expires. Returns the last status and the command's result.
+    pub(super) async fn wait(&self, cluster: &ClusterArgs) -> Result<(Status, Result<(), ToolError>), ToolError> {
+        let from_env = || std::env::var(ID_VAR).ok()?.trim().parse().ok();
+        let no_id = || ToolError::Usage(format!("{ID_VAR} is not set to a node id: pass one, as in --spare 2"));
+        let id = self
+            .spare
+            .map(|id| id.or_else(from_env).ok_or_else(no_id))
+            .transpose()?;
+        let deadline = Instant::now() + Duration::from_secs(self.wait.unwrap_or(0));
+        let mut safe_since = None;
         loop {
-            let status = match status::ask(cluster).await {
-                // Who gives up is taken to have said that nothing can be done.
-                Err(ToolError::Failed(_)) if Instant::now() < end => {
-                    spared_since = None;
-                    tokio::time::sleep(PAUSE).await;
+            let status = match status::fetch(cluster).await {
+                // Retry until the deadline: Kubernetes stops the node as soon as its preStop hook fails.
+                Err(ToolError::Failed(_)) if Instant::now() < deadline => {
+                    safe_since = None;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
                 status => status?,
             };
             let Some(id) = id else { return Ok((status, Ok(()))) };
-            // Partitions with one or two replicas that can never spare one are only shown.
-            let refusal = match status.nodes.iter().find(|node| node.id == id) {
+            // Partitions with too few replicas to ever tolerate a stop are shown, but do not block it.
+            let reason = match status.nodes.iter().find(|node| node.id == id) {
                 None => format!("the cluster has no node {id}"),
                 Some(node) if node.stop_blockers().is_empty() => {
                     if status.nodes.len() == 1 {
                         return Ok((status, Ok(())));
                     }
-                    if spared_since.get_or_insert_with(Instant::now).elapsed() < HOLDS_FOR {
-                        tokio::time::sleep(PAUSE).await;
+                    if safe_since.get_or_insert_with(Instant::now).elapsed() < STABLE_PERIOD {
+                        tokio::time::sleep(POLL_INTERVAL).await;
                         continue;
                     }
-                    let relayed = peer_links::relayed(cluster).await;
+                    let relayed = peer_links::relayed_links(cluster).await;
                     match status.relayed.iter().chain(&relayed).find(|link| link.through == id) {
                         None => return Ok((status, Ok(()))),
-                        Some(_) if Instant::now() < end => {
-                            spared_since = None;
+                        Some(_) if Instant::now() < deadline => {
+                            safe_since = None;
                             continue;
                         }
                         Some(RelayedLink { from, to, .. }) => {
@@ -71,20 +74,20 @@ impl SpareArgs {
                         }
                     }
                 }
-                Some(_) if Instant::now() < end => {
-                    spared_since = None;
-                    tokio::time::sleep(PAUSE).await;
+                Some(_) if Instant::now() < deadline => {
+                    safe_since = None;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
-                Some(node) => why_needed(node),
+                Some(node) => describe_blockers(node),
             };
-            return Ok((status, Err(ToolError::Failed(refusal))));
+            return Ok((status, Err(ToolError::Failed(reason))));
         }
     }
 }
 
-/// Names the partitions that hold a node back, by reason, and the remedy.
-fn why_needed(node: &NodeStatus) -> String {
+/// Lists the partitions that make a node unsafe to stop, grouped by reason, and the remedy.
+fn describe_blockers(node: &NodeStatus) -> String {
     let reasons = [
         ("is needed by", &node.needed_by),
         ("is needed for min.insync.replicas of", &node.below_min_isr),
@@ -92,7 +95,7 @@ fn why_needed(node: &NodeStatus) -> String {
     ];
     let reasons = reasons.iter().filter(|(_, partitions)| !partitions.is_empty());
     let mut lines: Vec<String> = reasons
-        .map(|(reason, partitions)| format!("node {} {reason} {}", node.id, named(partitions)))
+        .map(|(reason, partitions)| format!("node {} {reason} {}", node.id, short_list(partitions)))
         .collect();
     lines.push("restart the other nodes, or wait until they have caught up (--wait SECONDS)".to_owned());
     if !node.below_min_isr.is_empty() {

@@ -1,21 +1,20 @@
-//! `weir cluster status`: how each node stands, and whether it may be stopped or replaced now.
+//! `weir cluster status`: each node's state, and whether it is safe to stop or replace.
 
 use clap::Args;
 use weir_health::status::{DegradedPartition, NodeStatus, QuorumStatus, Status};
 
-use super::safe_to_stop::SpareArgs;
+use super::safe_to_stop::SafeToStopArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, HttpRequest};
 use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list};
 
-/// Partitions that a line names.
-const MAX_NAMED: usize = 4;
+const MAX_NAMES_SHOWN: usize = 4;
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
-    spare: SpareArgs,
+    spare: SafeToStopArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -29,16 +28,16 @@ fn remark(partition: &DegradedPartition) -> Cell {
     }
 }
 
-/// Some names, and how many more there are.
-pub(crate) fn named(names: &[String]) -> String {
-    let shown = names[..names.len().min(MAX_NAMED)].join(", ");
-    match names.len().saturating_sub(MAX_NAMED) {
+/// Joins the first few names and counts the rest: `a, b, c, d and 3 more`.
+pub(crate) fn short_list(names: &[String]) -> String {
+    let shown = names[..names.len().min(MAX_NAMES_SHOWN)].join(", ");
+    match names.len().saturating_sub(MAX_NAMES_SHOWN) {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
 }
 
-fn state(node: &NodeStatus) -> Cell {
+fn state_cell(node: &NodeStatus) -> Cell {
     match (node.lives, node.to_be_replaced) {
         (true, _) => Cell::good("alive"),
         (false, true) => Cell::bad("awaiting replacement"),
@@ -46,16 +45,15 @@ fn state(node: &NodeStatus) -> Cell {
     }
 }
 
-/// Whether the cluster goes on without it.
 fn safe_to_stop(node: &NodeStatus) -> Cell {
     match (&node.stop_blockers()[..], node.stop_exceptions()) {
         ([], []) => Cell::good("yes"),
-        ([], alone) => Cell::plain(format!("yes, except for {}", named(alone))),
-        (needed, _) => Cell::bad(format!("no: {}", named(needed))),
+        ([], alone) => Cell::plain(format!("yes, except for {}", short_list(alone))),
+        (needed, _) => Cell::bad(format!("no: {}", short_list(needed))),
     }
 }
 
-fn voters(quorum: &QuorumStatus) -> Cell {
+fn voters_cell(quorum: &QuorumStatus) -> Cell {
     let voters = id_list(&quorum.voters);
     match quorum
         .listed_voters
@@ -69,17 +67,21 @@ fn voters(quorum: &QuorumStatus) -> Cell {
 
 impl Report for Status {
     fn draw(&self, page: &mut Page) {
-        let voters = (!self.quorum.voters.is_empty()).then(|| ("voters", voters(&self.quorum)));
-        page.facts([("controller", Cell::some(self.controller))].into_iter().chain(voters));
+        let voters = (!self.quorum.voters.is_empty()).then(|| ("voters", voters_cell(&self.quorum)));
+        page.fields(
+            [("controller", Cell::or_dash(self.controller))]
+                .into_iter()
+                .chain(voters),
+        );
         let roles = |node: &NodeStatus| self.quorum.roles.get(&node.id.to_string());
         let has_split_roles = self.quorum.roles.values().any(|roles| !roles.contains(','));
         page.heading("nodes");
         let mut table = Table::of(&self.nodes).column(">id", |it| Cell::strong(it.id));
         if has_split_roles {
-            table = table.column("roles", |it| Cell::some(roles(it)));
+            table = table.column("roles", |it| Cell::or_dash(roles(it)));
         }
         table
-            .column("state", state)
+            .column("state", state_cell)
             .column(">leads", |it| Cell::plain(it.leads))
             .column(">replicas", |it| Cell::plain(it.replicas))
             .column("safe to stop", safe_to_stop)
@@ -98,20 +100,19 @@ impl Report for Status {
     }
 }
 
-/// Asks a node how the cluster stands.
-pub(crate) async fn ask(cluster: &ClusterArgs) -> Result<Status, ToolError> {
-    ask_at(&HttpClient::new(cluster)?).await
+/// Fetches the cluster status from a node over HTTP.
+pub(crate) async fn fetch(cluster: &ClusterArgs) -> Result<Status, ToolError> {
+    fetch_at(&HttpClient::new(cluster)?).await
 }
 
-/// The same, with this client.
-pub(super) async fn ask_at(http: &HttpClient) -> Result<Status, ToolError> {
-    let answer = http.ask(HttpRequest::get("/cluster".to_owned()));
+pub(super) async fn fetch_at(http: &HttpClient) -> Result<Status, ToolError> {
+    let response = http.send(HttpRequest::get("/cluster".to_owned()));
 
-    serde_json::from_slice(&answer.await?.body).map_err(ToolError::undecodable)
+    serde_json::from_slice(&response.await?.body).map_err(ToolError::undecodable)
 }
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), ToolError> {
-    let (status, verdict) = args.spare.awaited(&args.cluster).await?;
+    let (status, verdict) = args.spare.wait(&args.cluster).await?;
     args.output.show(&status)?;
     verdict
 }

@@ -1,4 +1,4 @@
-//! `weir cluster upgrade`: finalizes a cluster whose nodes all run this release, and switches on the protocols that it does not use yet.
+//! `weir cluster upgrade`: raises feature levels after all nodes run this release.
 
 use clap::Args;
 use serde::Serialize;
@@ -12,8 +12,8 @@ use node::metadata::features::{
     GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION,
 };
 
-/// All but `metadata.version` and `weir.version` can be set back.
-const RAISED: [&str; 6] = [
+/// All except `metadata.version` and `weir.version` can be downgraded again.
+const UPGRADABLE_FEATURES: [&str; 6] = [
     GROUP_VERSION,
     METADATA_VERSION,
     SHARE_VERSION,
@@ -73,7 +73,7 @@ pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
     let info = cluster.describe().await?;
     check_releases(&cluster, &info).await?;
     let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
-    let is_raised = |it: &&Feature| RAISED.contains(&it.name.as_str()) && level(&it.name) < it.level;
+    let is_raised = |it: &&Feature| UPGRADABLE_FEATURES.contains(&it.name.as_str()) && level(&it.name) < it.level;
     let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
     if !raised.is_empty() {
         cluster.raise_features(&raised, args.dry_run).await?;
@@ -89,17 +89,17 @@ pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
     })
 }
 
-/// Names the nodes that are behind others: one of them would not know that there is anything to raise. One that does not answer is left
-/// to the controller, which has to hear all.
+/// Fails if some nodes run an older release, because such a node would report nothing to upgrade. Unreachable nodes are
+/// left to the controller, which requires a response from every node.
 async fn check_releases(cluster: &Cluster, info: &ClusterInfo) -> Result<(), ToolError> {
     let mut levels = Vec::new();
     for node in &info.nodes {
         let level = cluster.supported_level(node.id, WEIR_VERSION).await;
         levels.extend(level.map(|level| (node.id, level)));
     }
-    // A broker by itself tells no level.
-    let least = i16::from(info.nodes.len() > 1);
-    let newest = levels.iter().map(|(_, level)| *level).fold(least, i16::max);
+    // A standalone broker reports no level.
+    let min_level = i16::from(info.nodes.len() > 1);
+    let newest = levels.iter().map(|(_, level)| *level).fold(min_level, i16::max);
     let behind = levels.iter().filter(|(_, level)| *level < newest);
     let behind: Vec<String> = behind
         .map(|(id, _)| format!("node {id} runs an earlier release"))

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::list::SettingEntry;
-use super::{ResourceArgs, no_setting};
+use super::{ResourceArgs, unknown_setting};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
@@ -32,7 +32,7 @@ pub(super) async fn run(args: &GetArgs) -> Result<(), ToolError> {
     let resource = args.resource.existing(&cluster).await?;
     let entries = cluster.configs(&resource, false).await?;
     let Some(entry) = entries.iter().find(|entry| entry.name == args.name) else {
-        return Err(no_setting(&resource, &args.name, &entries));
+        return Err(unknown_setting(&resource, &args.name, &entries));
     };
     if entry.sensitive {
         return Err(ToolError::Failed(format!(

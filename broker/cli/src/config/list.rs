@@ -28,7 +28,7 @@ pub(super) struct ListArgs {
 #[derive(Debug, Serialize)]
 pub(super) struct SettingEntry {
     name: String,
-    /// Absent where it is a secret.
+    /// `None` for a sensitive setting.
     pub(super) value: Option<String>,
     source: &'static str,
     read_only: bool,
@@ -60,7 +60,7 @@ impl Report for Vec<SettingEntry> {
             })
             .column("source", |it| match it.source {
                 "default" => Cell::dim(it.source),
-                // Protocol and JSON have one word for what a file, a flag and the environment say.
+                // The protocol and the JSON output do not distinguish between file, flag and environment.
                 "file" => Cell::plain("startup"),
                 other => Cell::plain(other),
             })
@@ -85,7 +85,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         .filter(|it| args.all || it.source.is_set(resource.kind));
     let listed: Vec<_> = wanted.map(|it| SettingEntry::new(&resource, it, args.docs)).collect();
     if listed.is_empty() {
-        args.output.tell(match resource.kind {
+        args.output.note(match resource.kind {
             ResourceKind::Broker if resource.name.is_empty() => {
                 "no cluster-wide defaults are set; see one broker's settings with `weir config list --all --broker ID`"
             }

@@ -15,7 +15,7 @@ use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{ClientError, Cluster, ErrorCode};
 use node::config::hint::of_value;
 use node::config::keeps_unit;
-pub(super) use set::{ChangeArgs, change};
+pub(super) use set::{ChangeArgs, apply_changes};
 
 /// Arguments of `weir config`.
 #[derive(Debug, Args)]
@@ -34,7 +34,6 @@ enum ConfigCommand {
     Set(set::SetArgs),
 }
 
-/// Runs `weir config …`.
 pub(super) async fn run(args: &ConfigArgs) -> Result<(), ToolError> {
     match &args.command {
         ConfigCommand::List(args) => list::run(args).await,
@@ -92,8 +91,8 @@ impl ResourceArgs {
     }
 }
 
-/// What names it on the command line, a blank first.
-fn option(resource: &Resource) -> String {
+/// Returns the command-line option that selects the resource, with a leading space.
+fn resource_flag(resource: &Resource) -> String {
     let name = match resource.kind {
         ResourceKind::Broker if resource.name.is_empty() => return " --all-brokers".to_owned(),
         ResourceKind::Broker => "broker",
@@ -106,28 +105,28 @@ fn option(resource: &Resource) -> String {
     format!(" --{name} {}", resource.name)
 }
 
-/// "did you mean …?", with a setting of the same unit.
-fn near_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+/// Suggests a similar setting name with the same unit.
+fn suggest_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
     did_you_mean(name, known.filter(|known| keeps_unit(name, known)))
 }
 
-/// That a setting does not exist, with the nearest that does.
-fn no_setting(resource: &Resource, name: &str, entries: &[ConfigEntry]) -> ToolError {
-    let near = near_setting(name, entries.iter().map(|entry| entry.name.as_str()));
-    let option = option(resource);
+/// Builds the error for an unknown setting, with a suggestion.
+fn unknown_setting(resource: &Resource, name: &str, entries: &[ConfigEntry]) -> ToolError {
+    let near = suggest_setting(name, entries.iter().map(|entry| entry.name.as_str()));
+    let option = resource_flag(resource);
     ToolError::Failed(format!(
         "{resource} has no setting {name}{near}\n  list the settings with `weir config list --all{option}`"
     ))
 }
 
-/// A topic's properties can all be set; Weir calls its own read-only, so that others do not copy them.
+/// All topic settings are writable. Weir reports its own as read-only so that other tools do not copy them.
 fn is_read_only(resource: &Resource, entry: &ConfigEntry) -> bool {
     entry.read_only && resource.kind != ResourceKind::Topic
 }
 
-/// Names the nearest setting where one that does not exist was given, and how a value is written that cannot be read. `given` are
-/// the settings and their values.
-pub(super) async fn explain_config(
+/// Adds a hint to a rejected config change: a similar name for an unknown setting, or the syntax for an invalid value.
+/// `given` holds the names and values that were sent.
+pub(super) async fn explain_config_error(
     cluster: &Cluster,
     resource: &Resource,
     given: &[(&str, &str)],
@@ -139,7 +138,7 @@ pub(super) async fn explain_config(
     ) {
         return problem.into();
     }
-    // A topic that is not there yet has what any other has.
+    // If the topic does not exist yet, take the setting names from another topic.
     let (shown, like) = match cluster.configs(resource, false).await {
         Ok(entries) => (Some(resource.clone()), entries),
         Err(_) => {
@@ -159,20 +158,20 @@ pub(super) async fn explain_config(
         false => like.iter().map(|entry| entry.name.as_str()).collect(),
     };
     let hint = shown.map(|shown| {
-        let option = option(&shown);
+        let option = resource_flag(&shown);
         format!("\n  list the settings and their values with `weir config list --all{option}`")
     });
     let hint = hint.unwrap_or_default();
     ToolError::Failed(match given.iter().find(|(name, _)| !known.contains(name)) {
         Some((name, _)) => {
-            let near = near_setting(name, known.iter().copied());
+            let near = suggest_setting(name, known.iter().copied());
             format!("{resource} has no setting {name}{near}\n  broker error: {problem}{hint}")
         }
         None => {
-            let written = given
+            let syntax = given
                 .iter()
                 .find_map(|(name, value)| Some(format!("\n  {name}: {}", of_value(name, value)?)));
-            format!("{problem}{}{hint}", written.unwrap_or_default())
+            format!("{problem}{}{hint}", syntax.unwrap_or_default())
         }
     })
 }

@@ -1,4 +1,4 @@
-//! `weir config set`, and the changes that `weir topic alter` shares with it.
+//! `weir config set`, whose implementation `weir topic alter` shares.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use node::metadata::record::ConfigRecord;
 use serde::Serialize;
 
 use super::impact::{self, PARTITIONER};
-use super::{ResourceArgs, explain_config, no_setting};
+use super::{ResourceArgs, explain_config_error, unknown_setting};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
@@ -83,12 +83,12 @@ struct Change {
 
 impl Report for ChangeReport {
     fn draw(&self, page: &mut Page) {
-        let does = if self.dry_run { "would be changed" } else { "changed" };
-        page.line(Cell::good(format!("{} {does}", self.of)));
+        let verb = if self.dry_run { "would be changed" } else { "changed" };
+        page.line(Cell::good(format!("{} {verb}", self.of)));
         Table::of(&self.changes)
             .column("setting", |it| Cell::plain(&it.name))
             .column("operation", |it| Cell::plain(it.operation))
-            .column("value", |it| Cell::some(it.value.as_ref()))
+            .column("value", |it| Cell::or_dash(it.value.as_ref()))
             .draw(page);
     }
 }
@@ -96,7 +96,7 @@ impl Report for ChangeReport {
 pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let resource = args.resource.existing(&cluster).await?;
-    change(
+    apply_changes(
         &cluster,
         &args.cluster,
         &resource,
@@ -107,10 +107,10 @@ pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
     .await
 }
 
-/// A broker takes it for done when what nobody knows is to go back to its default: a typing error would pass unseen.
+/// Rejects `--unset` of an unknown setting. Brokers accept it silently, which would hide a typo.
 async fn check_unset(cluster: &Cluster, resource: &Resource, changes: &[ConfigChange]) -> Result<(), ToolError> {
     let mut unset = changes.iter().filter(|it| matches!(it, ConfigChange::Unset(_)));
-    // Of other kinds a broker lists only what is set.
+    // For other resource types, brokers list only the settings that are set.
     let lists_all = matches!(resource.kind, ResourceKind::Topic | ResourceKind::Broker) && !resource.name.is_empty();
     let Some(first) = unset.next().filter(|_| lists_all) else {
         return Ok(());
@@ -118,14 +118,14 @@ async fn check_unset(cluster: &Cluster, resource: &Resource, changes: &[ConfigCh
     let entries = cluster.configs(resource, false).await?;
     let is_unknown = |change: &&ConfigChange| !entries.iter().any(|entry| entry.name == change.name());
     match std::iter::once(first).chain(unset).find(is_unknown) {
-        Some(unknown) => Err(no_setting(resource, unknown.name(), &entries)),
+        Some(unknown) => Err(unknown_setting(resource, unknown.name(), &entries)),
         None => Ok(()),
     }
 }
 
-pub(crate) async fn change(
+pub(crate) async fn apply_changes(
     cluster: &Arc<Cluster>,
-    place: &ClusterArgs,
+    cluster_args: &ClusterArgs,
     resource: &Resource,
     values: &[NameValue],
     args: &ChangeArgs,
@@ -137,10 +137,10 @@ pub(crate) async fn change(
         return Err(ToolError::usage(message));
     }
     check_unset(cluster, resource, &changes).await?;
-    if changes.iter().any(|change| impact::is_checked(resource, change)) {
-        // What the broker refuses needs no inspection.
+    if changes.iter().any(|change| impact::is_risky(resource, change)) {
+        // Validate first: a rejected change needs no impact check.
         alter(cluster, resource, &changes, true).await?;
-        review(cluster, place, resource, &mut changes, args).await?;
+        confirm_impact(cluster, cluster_args, resource, &mut changes, args).await?;
     }
     alter(cluster, resource, &changes, args.dry_run).await?;
     let change = |change: ConfigChange| {
@@ -156,7 +156,7 @@ pub(crate) async fn change(
             name,
             value: None,
         };
-        // The output often ends up in the log of a deployment.
+        // Hide secrets, because the output often ends up in deployment logs.
         let is_secret = weir_config::is_secret(&record);
         Change {
             name: record.name,
@@ -181,18 +181,19 @@ async fn alter(
         return Ok(());
     };
     let given: Vec<_> = changes.iter().map(|it| (it.name(), it.value())).collect();
-    Err(explain_config(cluster, resource, &given, problem).await)
+    Err(explain_config_error(cluster, resource, &given, problem).await)
 }
 
-/// Says what the changes would delete or hide and gets the user's consent. Adds the partitioner that a new table needs.
-async fn review(
+/// Prints what the changes would delete or hide, and asks for confirmation. Adds the partitioner that a new table
+/// needs.
+async fn confirm_impact(
     cluster: &Arc<Cluster>,
-    place: &ClusterArgs,
+    cluster_args: &ClusterArgs,
     resource: &Resource,
     changes: &mut Vec<ConfigChange>,
     args: &ChangeArgs,
 ) -> Result<(), ToolError> {
-    let impact = impact::assess(cluster, place, resource, changes).await;
+    let impact = impact::assess(cluster, cluster_args, resource, changes).await;
     if let Some(partitioner) = impact.partitioner {
         changes.push(ConfigChange::Set(PARTITIONER.to_owned(), partitioner.to_string()));
         warn(&format!(
@@ -204,22 +205,22 @@ async fn review(
     let is_fnv1a =
         |it: &ConfigChange| it.name() == PARTITIONER && it.value().trim().parse() == Ok(KeyPartitioner::Fnv1a);
     if changes.iter().any(is_fnv1a) {
-        check_brokers_know_fnv1a(cluster, resource).await?;
+        check_fnv1a_support(cluster, resource).await?;
     }
     impact.warnings.iter().for_each(|warning| warn(warning));
-    if !impact.objections.is_empty() && !args.yes && (args.dry_run || !is_interactive()) {
+    if !impact.blockers.is_empty() && !args.yes && (args.dry_run || !is_interactive()) {
         return Err(ToolError::Failed(format!(
             "{}\nnothing was changed; to accept the loss, add --yes",
-            impact.objections.join("\n")
+            impact.blockers.join("\n")
         )));
     }
-    impact.objections.iter().for_each(|objection| warn(objection));
-    let is_harmless = impact.warnings.is_empty() && impact.objections.is_empty();
+    impact.blockers.iter().for_each(|blocker| warn(blocker));
+    let is_harmless = impact.warnings.is_empty() && impact.blockers.is_empty();
     confirm_on_terminal(args.yes || args.dry_run || is_harmless, &format!("Change {resource}?"))
 }
 
-/// A broker of an earlier release would use murmur2 instead. Its description of the setting lists the values that it knows.
-async fn check_brokers_know_fnv1a(cluster: &Cluster, topic: &Resource) -> Result<(), ToolError> {
+/// An older broker would silently use murmur2. Support is detected from the broker's documentation of the setting.
+async fn check_fnv1a_support(cluster: &Cluster, topic: &Resource) -> Result<(), ToolError> {
     for node in cluster.nodes().await {
         let entries = cluster.broker(node.id).await?.configs(topic, true).await?;
         let entry = entries.into_iter().find(|entry| entry.name == PARTITIONER);

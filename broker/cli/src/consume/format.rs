@@ -1,14 +1,13 @@
-//! The format string of `weir consume -f`, as kcat's.
+//! The kcat-compatible format string of `weir consume -f`.
 
 use std::str::FromStr;
 
-use crate::escapes::{Delimiter, escape};
+use crate::escapes::{Delimiter, decode};
 
-/// A format, taken apart.
+/// A parsed format string.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Format(pub(super) Vec<Token>);
 
-/// A part of a format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
     Literal(Vec<u8>),
@@ -26,7 +25,7 @@ pub(super) enum Token {
 }
 
 impl Format {
-    /// Key and value, or the value alone.
+    /// The default format: the value, preceded by the key if there is a key delimiter.
     pub(super) fn simple(key_delimiter: Option<&Delimiter>, delimiter: &Delimiter) -> Self {
         let mut tokens = Vec::new();
         if let Some(key_delimiter) = key_delimiter {
@@ -45,7 +44,7 @@ impl FromStr for Format {
         let mut rest = text.as_bytes();
         while let [byte, tail @ ..] = rest {
             let (next, length) = match (byte, tail) {
-                (b'\\', _) => escape(tail).map(|(byte, length)| (Token::Literal(vec![byte]), length))?,
+                (b'\\', _) => decode(tail).map(|(byte, length)| (Token::Literal(vec![byte]), length))?,
                 (b'%', []) => return Err("trailing %; use %% for a literal percent sign".to_owned()),
                 (b'%', [letter, ..]) => (token(*letter)?, 1),
                 _ => (Token::Literal(vec![*byte]), 0),
@@ -87,7 +86,7 @@ mod tests {
     use super::{Format, Token};
 
     #[test]
-    fn tokens_and_literals() {
+    fn parses_tokens_and_literals() {
         let format: Format = "%t [%p] 100%% at %o\\t%k=%s\\x00\\n".parse().unwrap();
         let literal = |text: &str| Token::Literal(text.into());
         assert_eq!(

@@ -1,50 +1,47 @@
-//! `weir consume --group`: as a member of a consumer group.
+//! `weir consume --group`: consumes as a member of a consumer group.
 //!
-//! Invariant: an offset is committed only when all records before it have been written to standard output and seen there. So a
-//! record may come twice, to another member, and is never left out.
+//! Invariant: an offset is committed only after all earlier records have been flushed to standard output, so delivery
+//! is at least once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::offsets::{self, End, Start};
-use super::{ConsumeArgs, Output, unread};
+use super::{ConsumeArgs, Output, stdout_closed};
 use crate::error::ToolError;
-use crate::partitions::named_partitions;
-use crate::signals::stopped;
+use crate::partitions::resolve_partitions;
+use crate::signals::shutdown_signal;
 use client::admin::{OffsetSpec, TopicPartition};
 use client::consume::{Consumer, FetchOptions, Position};
 use client::member::Member;
 use client::{ClientError, Cluster, ErrorCode};
 
-/// How often offsets are committed.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What takes longer than this is told; a new group waits for members for up to three seconds.
-const SILENCE: Duration = Duration::from_secs(1);
+/// A notice is printed if joining takes longer. A new group waits up to three seconds for more members.
+const JOIN_NOTICE_DELAY: Duration = Duration::from_secs(1);
 
-/// A group, and where its partitions are read if it has committed nothing.
-pub(super) struct Group {
+/// A group member, with start positions for partitions that have no committed offset.
+pub(super) struct GroupConsumer {
     cluster: Arc<Cluster>,
     name: String,
     topics: Vec<String>,
     member: Member,
     end: End,
     options: FetchOptions,
-    /// Found at the beginning: what comes later is not waited for where there is an end.
+    /// Resolved at startup, so that an end position excludes records produced later.
     positions: BTreeMap<TopicPartition, Position>,
 }
 
-/// Why the reading stopped.
 enum StopReason {
-    /// The partitions are given out anew.
     Rebalance,
-    /// There is no more, or nobody wants more.
+    /// The end was reached, the user interrupted, or an error occurred.
     Done(Result<(), ToolError>),
 }
 
-impl Group {
-    pub(super) async fn of(
+impl GroupConsumer {
+    pub(super) async fn new(
         cluster: Arc<Cluster>,
         name: &str,
         topics: &[String],
@@ -57,13 +54,13 @@ impl Group {
                 "{topic} selects partitions, but a group assigns them itself: pass only the topic name, or omit --group"
             )));
         }
-        let partitions = named_partitions(&cluster, topics).await?;
+        let partitions = resolve_partitions(&cluster, topics).await?;
         let committed = cluster.committed(name).await?;
         let (known, new): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|it| committed.contains_key(it));
-        // Where the group has committed, nobody asks whether --offset is there.
+        // --offset is not validated for partitions with a committed offset.
         let mut positions = offsets::positions(&cluster, &known, Start::Beginning, end, options.committed).await?;
         positions.extend(offsets::positions(&cluster, &new, start, end, options.committed).await?);
-        Ok(Group {
+        Ok(GroupConsumer {
             topics: topics.to_vec(),
             member: Member::new(cluster.clone(), name, topics.to_vec()),
             name: name.to_owned(),
@@ -74,26 +71,26 @@ impl Group {
         })
     }
 
-    /// Reads what the group gives this member, until there is an end.
+    /// Consumes the assigned partitions until done, rejoining after each rebalance.
     pub(super) async fn read(mut self, args: &ConsumeArgs) -> Result<(), ToolError> {
         let mut output = Output::new(args, &self.positions);
         let ended = loop {
             let name = &self.name;
-            // The others may be busy with what they have read.
+            // Other members may be slow to rejoin while they process records.
             let waiting = async {
-                tokio::time::sleep(SILENCE).await;
+                tokio::time::sleep(JOIN_NOTICE_DELAY).await;
                 eprintln!("weir: waiting for the members of group {name} to join");
                 std::future::pending::<()>().await;
             };
             let joined = tokio::select! {
                 joined = self.member.join() => joined,
-                () = stopped() => break Ok(()),
-                () = unread() => break Err(ToolError::Unread),
+                () = shutdown_signal() => break Ok(()),
+                () = stdout_closed() => break Err(ToolError::Unread),
                 () = waiting => continue,
             };
             let stopped = match joined {
                 Ok(partitions) => self.read_assigned(partitions, &mut output).await,
-                Err(problem) => StopReason::Done(Err(self.cannot_join(problem))),
+                Err(problem) => StopReason::Done(Err(self.join_error(problem))),
             };
             let committed = self.commit(&mut output).await;
             if let StopReason::Done(ended) = stopped {
@@ -102,12 +99,12 @@ impl Group {
             committed?;
         };
         output.progress.finish();
-        // It would be taken for dead a little later.
+        // If this fails, the session times out instead.
         let _ = self.member.leave().await;
         ended
     }
 
-    fn cannot_join(&self, problem: ClientError) -> ToolError {
+    fn join_error(&self, problem: ClientError) -> ToolError {
         const INCONSISTENT_GROUP_PROTOCOL: ErrorCode = ErrorCode(23);
         match problem.code() {
             Some(INCONSISTENT_GROUP_PROTOCOL) => ToolError::Failed(format!(
@@ -120,13 +117,13 @@ impl Group {
     }
 
     async fn read_assigned(&mut self, partitions: Vec<TopicPartition>, output: &mut Output) -> StopReason {
-        let positions = match self.positions_of(partitions, output).await {
+        let positions = match self.start_positions(partitions, output).await {
             Ok(positions) => positions,
             Err(problem) => return StopReason::Done(Err(problem)),
         };
         if positions.is_empty() && self.end == End::Never {
-            // A topic that is gone gives no member any.
-            if let Err(problem) = named_partitions(&self.cluster, &self.topics).await {
+            // The assignment is also empty if the topic was deleted.
+            if let Err(problem) = resolve_partitions(&self.cluster, &self.topics).await {
                 return StopReason::Done(Err(problem));
             }
             eprintln!(
@@ -137,14 +134,14 @@ impl Group {
         let is_idle = positions.is_empty() && self.end == End::Never;
         let mut consumer = Consumer::start(self.cluster.clone(), positions, self.options.clone());
         let mut due = tokio::time::interval(COMMIT_INTERVAL);
-        // The first comes at once.
+        // The first tick completes immediately.
         due.tick().await;
         loop {
             tokio::select! {
                 copied = output.copy(&mut consumer), if !is_idle => return StopReason::Done(copied),
                 () = self.member.until_rebalance() => return StopReason::Rebalance,
-                () = stopped() => return StopReason::Done(Ok(())),
-                () = unread() => return StopReason::Done(Err(ToolError::Unread)),
+                () = shutdown_signal() => return StopReason::Done(Ok(())),
+                () = stdout_closed() => return StopReason::Done(Err(ToolError::Unread)),
                 _ = due.tick() => {}
             }
             if let Err(problem) = self.commit(output).await {
@@ -153,8 +150,8 @@ impl Group {
         }
     }
 
-    /// From what the group has committed on, or from where it is to begin.
-    async fn positions_of(
+    /// Returns each partition's committed offset, or else its configured start position.
+    async fn start_positions(
         &mut self,
         partitions: Vec<TopicPartition>,
         output: &mut Output,
@@ -162,7 +159,7 @@ impl Group {
         let unknown = partitions.iter().filter(|it| !self.positions.contains_key(*it));
         let unknown: Vec<_> = unknown.cloned().collect();
         if !unknown.is_empty() {
-            // They were added since: all of their records are new.
+            // These partitions were added after startup, so all their records are new.
             let found = offsets::positions(
                 &self.cluster,
                 &unknown,
@@ -174,8 +171,8 @@ impl Group {
             self.positions.extend(found);
         }
         let committed = self.cluster.committed(&self.name).await?;
-        let asked: Vec<_> = partitions.iter().map(|it| (it.clone(), OffsetSpec::Earliest)).collect();
-        let first = self.cluster.offsets(&asked, false).await?;
+        let specs: Vec<_> = partitions.iter().map(|it| (it.clone(), OffsetSpec::Earliest)).collect();
+        let first = self.cluster.offsets(&specs, false).await?;
         let mut positions = BTreeMap::new();
         for partition in partitions {
             let Some(mut position) = self.positions.get(&partition).copied() else {
@@ -193,27 +190,27 @@ impl Group {
             }
             position.next = next.max(first);
             if committed.is_none() {
-                // Whoever reads on begins here, too, though nothing may be read before.
-                output.next.entry(partition.clone()).or_insert(position.next);
+                // Commit the start position even if no record is read, so that the next member starts there too.
+                output.next_offsets.entry(partition.clone()).or_insert(position.next);
             }
             positions.insert(partition, position);
         }
         Ok(positions)
     }
 
-    /// Commits what was written out.
+    /// Flushes the output, then commits the offsets of the printed records.
     async fn commit(&self, output: &mut Output) -> Result<(), ToolError> {
         output.writer.flush()?;
-        let offsets = std::mem::take(&mut output.next);
+        let offsets = std::mem::take(&mut output.next_offsets);
         match self.member.commit(&offsets).await {
-            // Its partitions are others' now, who read them again from the last commit on.
-            Err(problem) if problem.code().is_some_and(has_lost_its_place) => Ok(()),
+            // The partitions were reassigned. Their new owners resume from the last commit.
+            Err(problem) if problem.code().is_some_and(is_assignment_lost) => Ok(()),
             committed => Ok(committed?),
         }
     }
 }
 
-fn has_lost_its_place(code: ErrorCode) -> bool {
+fn is_assignment_lost(code: ErrorCode) -> bool {
     [
         ErrorCode::UNKNOWN_MEMBER_ID,
         ErrorCode::ILLEGAL_GENERATION,

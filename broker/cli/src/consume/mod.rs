@@ -1,4 +1,4 @@
-//! `weir consume`: records to standard output.
+//! `weir consume`: prints records to standard output.
 
 mod format;
 mod group;
@@ -17,18 +17,17 @@ use super::cluster_args::{ClusterArgs, block_on};
 use super::dynamic_completion;
 use super::error::ToolError;
 use super::escapes::{Delimiter, delimiter};
-use super::partitions::named_partitions;
+use super::partitions::resolve_partitions;
 use super::progress::Progress;
 use super::time::parse_time;
 use client::admin::TopicPartition;
 use client::consume::{Chunk, Consumer, FetchOptions, Position};
 use format::Format;
-use group::Group;
+use group::GroupConsumer;
 use offsets::{End, OffsetArg, Start};
 use writer::{RecordWriter, Style};
 
-/// How often it is looked whether anybody still reads.
-const UNREAD_INTERVAL: Duration = Duration::from_millis(500);
+const STDOUT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Arguments of `weir consume`.
 #[derive(Debug, Args)]
@@ -136,7 +135,6 @@ impl ConsumeArgs {
     }
 }
 
-/// Runs `weir consume`.
 pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
     if args.output != RecordFormat::Text && (args.format.is_some() || args.key_delimiter.is_some()) {
         return Err(ToolError::usage("--format and --key-delimiter require --output text"));
@@ -152,10 +150,10 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
             ..FetchOptions::default()
         };
         if let Some(name) = &args.group {
-            let group = Group::of(cluster, name, &args.topics, start, end, options).await?;
+            let group = GroupConsumer::new(cluster, name, &args.topics, start, end, options).await?;
             return group.read(args).await;
         }
-        let partitions = named_partitions(&cluster, &args.topics).await?;
+        let partitions = resolve_partitions(&cluster, &args.topics).await?;
         let positions = offsets::positions(&cluster, &partitions, start, end, committed).await?;
         let mut output = Output::new(args, &positions);
         let options = FetchOptions {
@@ -169,22 +167,22 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
         let copying = output.copy(&mut consumer);
         let copied = tokio::select! {
             copied = copying => copied,
-            // That is how one ends what has no end; all that was read is written.
+            // Ctrl-C is the normal way to stop. All fetched records have been written.
             _ = tokio::signal::ctrl_c() => return Ok(()),
-            () = unread() => return Err(ToolError::Unread),
+            () = stdout_closed() => return Err(ToolError::Unread),
         };
         output.progress.finish();
         copied
     })
 }
 
-/// The topics of which all partitions are read.
-fn whole_topics(named: &[String]) -> Vec<String> {
-    named.iter().filter(|topic| !topic.contains(':')).cloned().collect()
+/// Returns the topics that were given without a partition list.
+fn whole_topics(specs: &[String]) -> Vec<String> {
+    specs.iter().filter(|topic| !topic.contains(':')).cloned().collect()
 }
 
-/// Ends when standard output is a pipe that nobody reads any more: without new records nothing is written that would tell.
-async fn unread() {
+/// Completes when the reader closes the stdout pipe. Polls, because on an idle topic no write would detect it.
+async fn stdout_closed() {
     let stdout = std::io::stdout();
     // macOS watches a descriptor only if an event is requested, and reports a closed pipe as a hang-up.
     let (requested, closed) = match storage::host::IS_LINUX {
@@ -192,7 +190,7 @@ async fn unread() {
         false => (PollFlags::OUT, PollFlags::ERR | PollFlags::HUP),
     };
     loop {
-        tokio::time::sleep(UNREAD_INTERVAL).await;
+        tokio::time::sleep(STDOUT_POLL_INTERVAL).await;
         let mut polled = [PollFd::new(&stdout, requested)];
         let now = Timespec { tv_sec: 0, tv_nsec: 0 };
         if poll(&mut polled, Some(&now)).is_ok() && polled[0].revents().intersects(closed) {
@@ -201,14 +199,14 @@ async fn unread() {
     }
 }
 
-/// Records on their way to standard output.
+/// Prints records, and tracks progress and the offsets to commit.
 struct Output {
     writer: RecordWriter,
     progress: Progress,
-    /// Records that are still wanted.
-    left: u64,
-    /// Behind the last record of each partition that was written.
-    next: BTreeMap<TopicPartition, i64>,
+    /// How many more records `--count` allows.
+    remaining: u64,
+    /// For each partition, the offset after the last printed record.
+    next_offsets: BTreeMap<TopicPartition, i64>,
 }
 
 impl Output {
@@ -221,18 +219,18 @@ impl Output {
         Output {
             writer: args.writer(),
             progress: Progress::records(args.count.or(total), is_piped && !args.quiet),
-            left: args.count.unwrap_or(u64::MAX),
-            next: BTreeMap::new(),
+            remaining: args.count.unwrap_or(u64::MAX),
+            next_offsets: BTreeMap::new(),
         }
     }
 
-    /// Writes records until there are no more, or none is wanted. Nothing is lost when it is broken off.
+    /// Prints records until the end position or `--count` is reached. Cancel safe.
     async fn copy(&mut self, consumer: &mut Consumer) -> Result<(), ToolError> {
-        while self.left > 0 {
+        while self.remaining > 0 {
             let next = tokio::select! {
                 biased;
                 next = consumer.next() => next,
-                // What was read is seen before anybody waits for more.
+                // Flush before waiting for more records.
                 flushed = async { self.writer.flush() } => {
                     flushed?;
                     consumer.next().await
@@ -256,13 +254,13 @@ impl Output {
         for (record, kind) in chunk.decoded.records {
             self.writer.write(&chunk.partition, &record, kind)?;
             next = Some(record.offset + 1);
-            self.left -= 1;
-            if self.left == 0 {
+            self.remaining -= 1;
+            if self.remaining == 0 {
                 break;
             }
         }
-        self.next.extend(next.map(|next| (chunk.partition, next)));
-        self.progress.set(self.writer.records(), self.writer.bytes());
+        self.next_offsets.extend(next.map(|next| (chunk.partition, next)));
+        self.progress.set(self.writer.record_count(), self.writer.bytes());
         Ok(())
     }
 }

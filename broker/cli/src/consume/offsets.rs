@@ -1,4 +1,4 @@
-//! Where `weir consume` begins and ends.
+//! Start and end positions of `weir consume`.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -10,25 +10,23 @@ use client::admin::{OffsetSpec, TopicPartition};
 use client::consume::Position;
 use client::{Cluster, ErrorCode};
 
-/// Where to begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     Beginning,
     End,
     Offset(i64),
-    /// So many before the end.
+    /// This many offsets before the end.
     Last(i64),
-    /// At the first record that is not older, ms since the epoch.
+    /// The first record at or after this time, in ms since the epoch.
     Time(i64),
 }
 
-/// Where to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Never,
-    /// Where the partitions end when the command begins.
+    /// The end offsets at the time the command starts.
     Now,
-    /// Before the first record that is not older, ms since the epoch.
+    /// Before the first record at or after this time, in ms since the epoch.
     Time(i64),
 }
 
@@ -61,7 +59,7 @@ impl FromStr for OffsetArg {
     }
 }
 
-/// Where each partition is read.
+/// Resolves the start and end offset of each partition.
 pub(super) async fn positions(
     cluster: &Arc<Cluster>,
     partitions: &[TopicPartition],
@@ -69,36 +67,36 @@ pub(super) async fn positions(
     end: End,
     committed: bool,
 ) -> Result<BTreeMap<TopicPartition, Position>, ToolError> {
-    let ask = async |spec, committed| {
-        let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-        cluster.offsets(&asked, committed).await
+    let list_offsets = async |spec, committed| {
+        let specs: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        cluster.offsets(&specs, committed).await
     };
-    let first = ask(OffsetSpec::Earliest, false).await?;
-    let last = match ask(OffsetSpec::Latest, committed).await {
-        // Nobody knows where a damaged partition ends, and what lies below the damage is read all the same.
+    let first = list_offsets(OffsetSpec::Earliest, false).await?;
+    let last = match list_offsets(OffsetSpec::Latest, committed).await {
+        // The end of a corrupt partition is unknown, but the records before the corruption are readable.
         Err(problem) if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && !start.needs_end() => {
             eprintln!("weir: {}\n  reading up to that point", explain(&problem));
-            whole(cluster, partitions).await?
+            known_end_offsets(cluster, partitions).await?
         }
-        answer => answer?,
+        result => result?,
     };
     let begin = match start {
-        Start::Time(time) => ask(OffsetSpec::Time(time), committed).await?,
+        Start::Time(time) => list_offsets(OffsetSpec::Time(time), committed).await?,
         _ => BTreeMap::new(),
     };
     let until = match end {
-        End::Time(time) => ask(OffsetSpec::Time(time), committed).await?,
+        End::Time(time) => list_offsets(OffsetSpec::Time(time), committed).await?,
         _ => BTreeMap::new(),
     };
     let mut positions = BTreeMap::new();
     for partition in partitions {
         let offset = |of: &BTreeMap<TopicPartition, Option<i64>>| of.get(partition).copied().flatten();
-        let is_whole = last.contains_key(partition);
+        let has_end = last.contains_key(partition);
         let (first, last) = (offset(&first).unwrap_or(0), offset(&last).unwrap_or(0));
         let next = match start {
             Start::Beginning => first,
             Start::End => last,
-            Start::Offset(offset) if offset < first || (is_whole && offset > last && end != End::Never) => {
+            Start::Offset(offset) if offset < first || (has_end && offset > last && end != End::Never) => {
                 return Err(out_of_range(partition, offset, first, last));
             }
             Start::Offset(offset) => offset,
@@ -106,10 +104,10 @@ pub(super) async fn positions(
             Start::Time(_) => offset(&begin).unwrap_or(last),
         };
         let end = match end {
-            _ if !is_whole => None,
+            _ if !has_end => None,
             End::Never => None,
             End::Now => Some(last),
-            // Nothing so new is there yet: what is there now is all older.
+            // If no record is that recent, stop at the current end.
             End::Time(_) => Some(offset(&until).unwrap_or(last)),
         };
         positions.insert(partition.clone(), Position { next, end });
@@ -117,18 +115,18 @@ pub(super) async fn positions(
     Ok(positions)
 }
 
-/// The ends of those partitions that have one.
-async fn whole(
+/// Returns the end offsets, skipping partitions that respond with an error.
+async fn known_end_offsets(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, Option<i64>>, ToolError> {
-    let asked: Vec<_> = partitions.iter().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
-    let ends = cluster.offsets_at_hand(&asked).await?;
+    let specs: Vec<_> = partitions.iter().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
+    let ends = cluster.offsets_at_hand(&specs).await?;
     Ok(ends.into_iter().filter_map(|(it, end)| Some((it, end.ok()?))).collect())
 }
 
 impl Start {
-    /// Whether it cannot be found without the end.
+    /// Whether resolving this position requires the end offset.
     fn needs_end(self) -> bool {
         matches!(self, Start::End | Start::Last(_) | Start::Time(_))
     }
@@ -146,7 +144,7 @@ mod tests {
     use super::{OffsetArg, Start};
 
     #[test]
-    fn offsets_as_kcats() {
+    fn parses_kcat_offset_syntax() {
         let start = |text: &str| match text.parse() {
             Ok(OffsetArg::Start(start)) => start,
             other => panic!("{text}: {other:?}"),

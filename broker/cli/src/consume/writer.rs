@@ -1,4 +1,4 @@
-//! Records to standard output.
+//! Formats records as text, JSON or YAML.
 
 use std::io::{self, BufWriter, Stdout, Write};
 
@@ -14,15 +14,15 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// How records are written.
 pub(super) enum Style {
-    /// By a format; where that is wanted, null is written as NULL.
+    /// A format string, and whether to print null as `NULL`.
     Text(Format, bool),
-    /// One object a line.
+    /// One object per line.
     Json,
-    /// One document for each.
+    /// One document per record.
     Yaml,
 }
 
-/// Writes records; what is written is seen after [`RecordWriter::flush`].
+/// Buffers its output until [`RecordWriter::flush`].
 pub(super) struct RecordWriter<W: Write = Stdout> {
     output: BufWriter<W>,
     style: Style,
@@ -31,14 +31,13 @@ pub(super) struct RecordWriter<W: Write = Stdout> {
 }
 
 impl RecordWriter {
-    /// To standard output.
     pub(super) fn stdout(style: Style) -> Self {
-        RecordWriter::to(io::stdout(), style)
+        RecordWriter::new(io::stdout(), style)
     }
 }
 
 impl<W: Write> RecordWriter<W> {
-    fn to(output: W, style: Style) -> Self {
+    fn new(output: W, style: Style) -> Self {
         RecordWriter {
             output: BufWriter::with_capacity(BUFFER_BYTES, output),
             style,
@@ -47,17 +46,15 @@ impl<W: Write> RecordWriter<W> {
         }
     }
 
-    /// Records so far.
-    pub(super) fn records(&self) -> u64 {
+    pub(super) fn record_count(&self) -> u64 {
         self.records
     }
 
-    /// Bytes of their keys and values.
+    /// Total size of the keys and values written.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// One record.
     pub(super) fn write(
         &mut self,
         partition: &TopicPartition,
@@ -73,10 +70,10 @@ impl<W: Write> RecordWriter<W> {
                 let null: &[u8] = if *null { b"NULL" } else { b"" };
                 text(out, format, null, partition, record)
             }
-            Style::Json => (serde_json::to_writer(&mut *out, &object(partition, record, kind))
+            Style::Json => (serde_json::to_writer(&mut *out, &to_json(partition, record, kind))
                 .map_err(io::Error::from))
             .and_then(|()| out.write_all(b"\n")),
-            Style::Yaml => match serde_saphyr::to_string(&object(partition, record, kind)) {
+            Style::Yaml => match serde_saphyr::to_string(&to_json(partition, record, kind)) {
                 Ok(text) => write!(out, "---\n{text}"),
                 Err(problem) => Err(io::Error::other(problem.to_string())),
             },
@@ -84,7 +81,6 @@ impl<W: Write> RecordWriter<W> {
         written.map_err(ToolError::from_output)
     }
 
-    /// Shows what was written.
     pub(super) fn flush(&mut self) -> Result<(), ToolError> {
         self.output.flush().map_err(ToolError::from_output)
     }
@@ -107,11 +103,11 @@ fn text(out: &mut impl Write, format: &Format, null: &[u8], at: &TopicPartition,
             Token::KeySize => write!(out, "{}", size(&record.key))?,
             Token::Value => out.write_all(&bytes(&record.value))?,
             Token::ValueSize => write!(out, "{}", size(&record.value))?,
-            // A value is below 2 GiB.
+            // The cast is safe: a value is smaller than 2 GiB.
             Token::ValueSizeBinary => out.write_all(&(size(&record.value) as i32).to_be_bytes())?,
             Token::Headers => {
-                for (place, header) in record.headers.iter().enumerate() {
-                    if place > 0 {
+                for (index, header) in record.headers.iter().enumerate() {
+                    if index > 0 {
                         out.write_all(b",")?;
                     }
                     out.write_all(&header.key)?;
@@ -125,8 +121,7 @@ fn text(out: &mut impl Write, format: &Format, null: &[u8], at: &TopicPartition,
     Ok(())
 }
 
-/// A record for programs.
-fn object<'a>(at: &'a TopicPartition, record: &Record, kind: TimestampType) -> RecordJson<'a> {
+fn to_json<'a>(at: &'a TopicPartition, record: &Record, kind: TimestampType) -> RecordJson<'a> {
     let some = |bytes: &Option<Bytes>| bytes.as_ref().map(|bytes| Text::of(bytes));
     let header = |header: &storage::record_batch::RecordHeader| Header {
         name: String::from_utf8_lossy(&header.key).into_owned(),
@@ -152,7 +147,7 @@ mod tests {
     use super::*;
     use storage::record_batch::RecordHeader;
 
-    fn written(style: Style, value: Option<&'static str>) -> String {
+    fn render(style: Style, value: Option<&'static str>) -> String {
         let record = Record {
             offset: 5,
             timestamp: 7,
@@ -165,7 +160,7 @@ mod tests {
                 })
                 .to_vec(),
         };
-        let mut writer = RecordWriter::to(Vec::new(), style);
+        let mut writer = RecordWriter::new(Vec::new(), style);
         writer
             .write(&("t".to_owned(), 3), &record, TimestampType::CreateTime)
             .unwrap();
@@ -174,9 +169,9 @@ mod tests {
     }
 
     #[test]
-    fn every_token() {
+    fn renders_every_format_token() {
         let all = "%t %p %o %k %K %s %S %h %T|";
-        let said = |format: &str, null, value| written(Style::Text(format.parse().unwrap(), null), value);
+        let said = |format: &str, null, value| render(Style::Text(format.parse().unwrap(), null), value);
         assert_eq!(said(all, false, Some("ö")), "t 3 5 k 1 ö 2 a=1,b=NULL 7|");
         assert_eq!(said(all, false, None), "t 3 5 k 1  -1 a=1,b=NULL 7|");
         assert_eq!(said("%s", true, None), "NULL");
@@ -184,13 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn json_lines_and_yaml_documents() {
-        let documents = written(Style::Yaml, Some("a: b"));
+    fn writes_json_lines_and_yaml_documents() {
+        let documents = render(Style::Yaml, Some("a: b"));
         assert!(
             documents.starts_with("---\ntopic: t\n") && documents.contains("\"a: b\""),
             "{documents}"
         );
-        let line = written(Style::Json, None);
+        let line = render(Style::Json, None);
         assert!(line.ends_with("}\n"));
         let value: serde_json::Value = serde_json::from_str(&line).unwrap();
         assert_eq!(

@@ -10,23 +10,23 @@ use crate::error::ToolError;
 use client::admin::{Feature, Resource, ResourceKind, Topic};
 use client::{ClientError, Cluster};
 
-/// Topics whose settings are asked for, with a request each.
-const MAX_DESCRIBED: usize = 1000;
+/// Limits the topics whose settings are fetched, because each takes one request.
+const MAX_DESCRIBED_TOPICS: usize = 1000;
 
-pub(super) async fn gather(cluster: &Cluster, place: &ClusterArgs, facts: &Facts, bundle: &mut Bundle) {
+pub(super) async fn gather(cluster: &Cluster, args: &ClusterArgs, facts: &Facts, bundle: &mut Bundle) {
     let mut add = |name: &str, value: Result<Value, ClientError>| match value {
         Ok(value) => bundle.add_json(name, &value),
         Err(problem) => bundle.missing.push(format!("{name}: {problem}")),
     };
-    add("cluster.json", described(cluster).await);
+    add("cluster.json", cluster_json(cluster).await);
     add("topics.json", topics(cluster).await);
     add("groups.json", groups(cluster).await);
-    // The others have not told them to the doctor either.
+    // Skip brokers whose settings the doctor could not fetch.
     for broker in facts.brokers.iter().filter(|it| !it.settings.is_empty()) {
         let settings = settings(cluster, ResourceKind::Broker, broker.id.to_string()).await;
         add(&format!("broker-{}/settings.json", broker.id), settings);
     }
-    match crate::remote::report::ask(cluster, place).await {
+    match crate::remote::report::fetch(cluster, args).await {
         Ok(Some(report)) if !report.topics.is_empty() || !report.faults.is_empty() => {
             bundle.add_json("remote.json", &report)
         }
@@ -36,7 +36,7 @@ pub(super) async fn gather(cluster: &Cluster, place: &ClusterArgs, facts: &Facts
             bundle.missing.push(format!("remote.json: {why}"));
         }
     }
-    match status::ask(place).await {
+    match status::fetch(args).await {
         Ok(status) => bundle.add_json("status.json", &status),
         Err(ToolError::Failed(why)) => {
             let why = why.lines().next().unwrap_or_default();
@@ -46,7 +46,7 @@ pub(super) async fn gather(cluster: &Cluster, place: &ClusterArgs, facts: &Facts
     }
 }
 
-async fn described(cluster: &Cluster) -> Result<Value, ClientError> {
+async fn cluster_json(cluster: &Cluster) -> Result<Value, ClientError> {
     let info = cluster.describe().await?;
     let levels = |features: &[Feature]| -> Value { features.iter().map(|it| (it.name.clone(), it.level)).collect() };
     let brokers = info.nodes.iter();
@@ -65,7 +65,7 @@ async fn described(cluster: &Cluster) -> Result<Value, ClientError> {
 async fn topics(cluster: &Cluster) -> Result<Value, ClientError> {
     let mut all = Vec::new();
     for topic in cluster.topics().await? {
-        let settings = match all.len() < MAX_DESCRIBED {
+        let settings = match all.len() < MAX_DESCRIBED_TOPICS {
             true => settings(cluster, ResourceKind::Topic, topic.name.clone()).await.ok(),
             false => None,
         };
@@ -81,7 +81,7 @@ fn partitions(topic: &Topic) -> Value {
     described.collect()
 }
 
-/// Without what members and commits carry, which is the clients' own.
+/// Omits member and commit metadata, which is client data.
 async fn groups(cluster: &Cluster) -> Result<Value, ClientError> {
     let groups = cluster.groups().await?.into_iter();
     let listed =
@@ -89,10 +89,10 @@ async fn groups(cluster: &Cluster) -> Result<Value, ClientError> {
     Ok(listed.collect())
 }
 
-/// Those that somebody has set.
+/// Returns the overridden settings, redacted.
 async fn settings(cluster: &Cluster, kind: ResourceKind, name: String) -> Result<Value, ClientError> {
     let entries = cluster.configs(&Resource { kind, name }, false).await?;
     let set = entries.into_iter().filter(|entry| entry.source.is_set(kind));
-    let shown = set.map(|entry| (entry.name.clone(), json!(redact::value_of(&entry))));
+    let shown = set.map(|entry| (entry.name.clone(), json!(redact::setting_value(&entry))));
     Ok(shown.collect::<Map<_, _>>().into())
 }

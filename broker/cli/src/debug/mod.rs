@@ -1,8 +1,8 @@
-//! `weir debug bundle`: what a maintainer needs to find a fault, in one archive.
+//! `weir debug bundle`: collects diagnostics into one archive.
 //!
-//! Invariant: no record and no secret gets in. That is so by what is read: of a data directory the names and sizes and `weir.meta`;
-//! of the process never its command line, environment or memory; settings as brokers tell them, and never from their files. What is
-//! free text then passes [`redact`] as well.
+//! Invariant: the bundle contains no records and no secrets, because they are never read. From a data directory it
+//! reads only file names, sizes and `weir.meta`. It never reads a process's command line, environment or memory.
+//! Settings come from DescribeConfigs, never from files. Free text also goes through [`redact`].
 
 mod cluster;
 mod host;
@@ -24,8 +24,7 @@ use super::doctor::{Diagnosis, TargetArgs, collect};
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
-/// The folder in the archive.
-const FOLDER: &str = "weir-bundle";
+const ARCHIVE_ROOT: &str = "weir-bundle";
 
 /// Arguments of `weir debug`.
 #[derive(Debug, Args)]
@@ -61,7 +60,7 @@ struct BundleArgs {
 #[derive(Debug, Default)]
 struct Bundle {
     files: Vec<(String, String)>,
-    /// What could not be had, each with the reason.
+    /// Items that could not be collected, each with the reason.
     missing: Vec<String>,
 }
 
@@ -84,16 +83,17 @@ impl Report for BundleReport {
     }
 }
 
-/// Runs `weir debug`.
 pub(super) fn run(args: &DebugArgs) -> Result<(), ToolError> {
     let DebugCommand::Bundle(args) = &args.command;
-    let (bundle, now) = (block_on(gather(args))?, Timestamp::now());
-    let default = || format!("{FOLDER}-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into();
+    let (bundle, now) = (block_on(collect_bundle(args))?, Timestamp::now());
+    let default = || format!("{ARCHIVE_ROOT}-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into();
     let path = args.file.clone().unwrap_or_else(default);
     if path == Path::new("-") {
-        return bundle.pack(io::stdout().lock(), now).map_err(ToolError::from_output);
+        return bundle
+            .write_tar(io::stdout().lock(), now)
+            .map_err(ToolError::from_output);
     }
-    let written = create(&path).and_then(|file| bundle.pack(&file, now).and_then(|()| file.metadata()));
+    let written = create_private(&path).and_then(|file| bundle.write_tar(&file, now).and_then(|()| file.metadata()));
     let written = written.map_err(|problem| {
         let path = path.display();
         ToolError::Failed(format!(
@@ -108,19 +108,19 @@ pub(super) fn run(args: &DebugArgs) -> Result<(), ToolError> {
     })
 }
 
-/// A new file, for this user alone.
-fn create(path: &Path) -> io::Result<File> {
+/// Creates a new file that only its owner can access.
+fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
 }
 
-async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
+async fn collect_bundle(args: &BundleArgs) -> Result<Bundle, ToolError> {
     let mut bundle = Bundle::default();
     for (number, path) in (1..).zip(&args.logs) {
-        let unread = |problem| ToolError::Failed(format!("cannot read the log {}: {problem}", path.display()));
-        bundle.add(format!("log-{number}.txt"), &host::end_of_log(path).map_err(unread)?);
+        let read_error = |problem| ToolError::Failed(format!("cannot read the log {}: {problem}", path.display()));
+        bundle.add(format!("log-{number}.txt"), &host::tail_log(path).map_err(read_error)?);
     }
-    let (facts, cluster) = collect::look(&args.target).await?;
-    bundle.missing.clone_from(&facts.unseen);
+    let (facts, cluster) = collect::gather_facts(&args.target).await?;
+    bundle.missing.clone_from(&facts.skipped);
     bundle.add_json("doctor.json", &Diagnosis::of(&facts));
     if let Some(why) = &facts.unreachable {
         let why = why.lines().next().unwrap_or_default();
@@ -149,19 +149,19 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
 
 impl Bundle {
     fn add(&mut self, name: impl Into<String>, text: &str) {
-        self.files.push((name.into(), redact::out_of_text(text)));
+        self.files.push((name.into(), redact::redact_text(text)));
     }
 
     fn add_json(&mut self, name: impl Into<String>, value: &impl Serialize) {
         match serde_json::to_value(value) {
             Ok(value) => self
                 .files
-                .push((name.into(), format!("{:#}\n", redact::out_of_json(value)))),
+                .push((name.into(), format!("{:#}\n", redact::redact_json(value)))),
             Err(problem) => self.missing.push(format!("{}: {problem}", name.into())),
         }
     }
 
-    fn pack(&self, into: impl Write, now: Timestamp) -> io::Result<()> {
+    fn write_tar(&self, into: impl Write, now: Timestamp) -> io::Result<()> {
         let mut archive = tar::Builder::new(GzEncoder::new(into, Compression::default()));
         for (name, text) in &self.files {
             let mut header = tar::Header::new_gnu();
@@ -170,7 +170,7 @@ impl Bundle {
             header.set_uid(0);
             header.set_gid(0);
             header.set_mtime(now.as_second().max(0) as u64);
-            archive.append_data(&mut header, format!("{FOLDER}/{name}"), text.as_bytes())?;
+            archive.append_data(&mut header, format!("{ARCHIVE_ROOT}/{name}"), text.as_bytes())?;
         }
         archive.into_inner()?.finish()?.flush()
     }

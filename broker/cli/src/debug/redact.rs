@@ -1,7 +1,7 @@
 //! Redacts anything that looks like a secret. Pure.
 //!
-//! This is the second line: brokers tell no secret and log none. It is for what they do not know to be one (a key in an address, a
-//! token in a command) and for lines of other programs in a log. In doubt it takes too much.
+//! This is a second line of defense: brokers neither return nor log secrets. It covers secrets that they do not
+//! recognize (a key in a URL, a token in a command) and other programs' log lines. It errs on the side of redacting.
 
 use std::sync::LazyLock;
 
@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use client::admin::ConfigEntry;
 
-const LEFT_OUT: &str = "(redacted)";
-/// A setting with one of these in its name keeps its value to itself, whatever the broker thinks.
-const NAMES: [&str; 9] = [
+const REDACTED: &str = "(redacted)";
+/// A setting whose name contains one of these is redacted, even if the broker does not mark it sensitive.
+const SENSITIVE_NAMES: [&str; 9] = [
     "password",
     "secret",
     "jaas",
@@ -24,25 +24,25 @@ const NAMES: [&str; 9] = [
     "rlmm.config.",
 ];
 
-/// Each pattern, and what stays of it.
+/// Patterns that match secrets, with their replacements.
 static PATTERNS: LazyLock<[(Regex, String); 6]> = LazyLock::new(|| {
     let pattern = |text, before: &str, after: &str| {
         let regex = Regex::new(text).expect("the tests compile it");
-        (regex, format!("{before}{LEFT_OUT}{after}"))
+        (regex, format!("{before}{REDACTED}{after}"))
     };
     [
-        // A key in PEM, also one whose end is cut off.
+        // A PEM private key, even if truncated.
         pattern(
             r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*-----|\z)",
             "",
             "",
         ),
-        // The user and the query of an address.
+        // The credentials and query string of a URL.
         pattern(r"(://)[^/\s]*@", "${1}", "@"),
         pattern(r#"(://[^\s?"]*\?)[^\s"]+"#, "${1}", ""),
         // A JSON Web Token.
         pattern(r"eyJ[\w-]+\.[\w-]+\.[\w-]*", "", ""),
-        // What follows such a name, to the end of the line: nobody knows where a password ends.
+        // The rest of the line after a sensitive name, because the end of a password cannot be detected.
         pattern(
             r#"(?i)((?:password|passwd|secret|token|hmac|authorization|[._-]key(?:[._]id)?|[._-]key[._-]command|accountkey|sharedaccesssignature|jaas[._]config)\\?"?(?:[ \t]*=|:))[^\n]+"#,
             "${1}",
@@ -52,35 +52,35 @@ static PATTERNS: LazyLock<[(Regex, String); 6]> = LazyLock::new(|| {
     ]
 });
 
-/// The value of a setting, as far as it may be shown.
-pub(super) fn value_of(entry: &ConfigEntry) -> Option<&str> {
-    match entry.sensitive || NAMES.iter().any(|it| entry.name.contains(it)) {
-        true => Some(LEFT_OUT),
+/// Returns a setting's value, or a placeholder if it is sensitive.
+pub(super) fn setting_value(entry: &ConfigEntry) -> Option<&str> {
+    match entry.sensitive || SENSITIVE_NAMES.iter().any(|it| entry.name.contains(it)) {
+        true => Some(REDACTED),
         false => entry.value.as_deref(),
     }
 }
 
-pub(super) fn out_of_text(text: &str) -> String {
+pub(super) fn redact_text(text: &str) -> String {
     let without = |text: String, (pattern, kept): &(Regex, String)| pattern.replace_all(&text, kept).into_owned();
     PATTERNS.iter().fold(text.to_owned(), without)
 }
 
-/// Out of each text in it, so that it stays JSON.
-pub(super) fn out_of_json(value: Value) -> Value {
+/// Redacts each string separately, so that the result is still valid JSON.
+pub(super) fn redact_json(value: Value) -> Value {
     match value {
-        Value::String(text) => out_of_text(&text).into(),
-        Value::Array(all) => all.into_iter().map(out_of_json).collect(),
-        Value::Object(all) => all.into_iter().map(|(name, it)| (name, out_of_json(it))).collect(),
+        Value::String(text) => redact_text(&text).into(),
+        Value::Array(all) => all.into_iter().map(redact_json).collect(),
+        Value::Object(all) => all.into_iter().map(|(name, it)| (name, redact_json(it))).collect(),
         other => other,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::out_of_text;
+    use super::redact_text;
 
     #[test]
-    fn what_looks_like_a_secret_goes_and_the_next_line_stays() {
+    fn redacts_secrets_and_keeps_next_line() {
         for line in [
             "ssl.keystore.password = two hunter2",
             "KAFKA_SASL_JAAS_CONFIG=Module required user_ana=\"hunter2\";",
@@ -100,19 +100,19 @@ mod tests {
             "weir.remote.store=s3://ana:hunter2@bucket/prod",
             "-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----",
         ] {
-            let left = out_of_text(&format!("{line}\nnext"));
+            let left = redact_text(&format!("{line}\nnext"));
             assert!(!left.contains("hunter2") && left.ends_with("\nnext"), "{left}");
         }
-        assert!(!out_of_text("-----BEGIN PRIVATE KEY-----\nhunter2").contains("hunter2"));
+        assert!(!redact_text("-----BEGIN PRIVATE KEY-----\nhunter2").contains("hunter2"));
     }
 
     #[test]
-    fn what_a_broker_says_stays() {
+    fn keeps_ordinary_log_lines_and_metrics() {
         for line in [
             "WARN broker::serve: listeners=PLAINTEXT://:9092,B://h:1 voters=1@a:1,2@b:1 topic=\"tokens\"",
             "weir_requests_total{api=\"CreateDelegationToken\"} 0",
         ] {
-            assert_eq!(out_of_text(line), line);
+            assert_eq!(redact_text(line), line);
         }
     }
 }

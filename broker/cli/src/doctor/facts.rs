@@ -1,4 +1,4 @@
-//! What the doctor has seen. `None` is what it could not.
+//! The data that `weir doctor` collects. `None` means that a value could not be determined.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,96 +8,92 @@ use serde::Serialize;
 
 use weir_health::Finding;
 
-/// All of it.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
     pub(crate) now_ms: i64,
-    /// Why the cluster cannot be asked.
+    /// The error, if the cluster is unreachable.
     pub(crate) unreachable: Option<String>,
-    /// What `weir cluster health` finds.
+    /// The findings of `weir cluster health`, with their subjects.
     pub(crate) health: Vec<(String, Finding)>,
     pub(crate) brokers: Vec<Broker>,
     pub(crate) topics: Vec<Topic>,
     pub(crate) hosts: Vec<Host>,
-    /// What was not looked at, each with the reason.
-    pub(crate) unseen: Vec<String>,
+    /// Skipped checks, each with the reason.
+    pub(crate) skipped: Vec<String>,
 }
 
-/// A broker, as it tells of itself.
+/// Facts that a broker reports about itself.
 #[derive(Debug, Default)]
 pub(crate) struct Broker {
     pub(crate) id: i32,
-    /// As clients are told it.
+    /// The advertised host name.
     pub(crate) host: String,
     pub(crate) rack: Option<String>,
-    /// Replicas that it holds.
+    /// The number of replicas on this broker.
     pub(crate) replicas: u64,
-    /// All that have a value which is no secret.
+    /// All non-sensitive settings that have a value.
     pub(crate) settings: BTreeMap<String, String>,
-    /// At least so many seconds its clock is ahead of this machine's; behind, below 0.
-    pub(crate) clock_ahead: Option<i64>,
-    /// When what each listener with TLS shows ends, in milliseconds since 1970.
+    /// A lower bound on how far the broker's clock is ahead of this host's; negative if it is behind.
+    pub(crate) clock_skew_secs: Option<i64>,
+    /// The certificate expiry of each TLS listener, in ms since the epoch.
     pub(crate) certificates: BTreeMap<String, i64>,
 }
 
 impl Broker {
-    /// A setting; empty where it has no value.
-    pub(crate) fn text(&self, name: &str) -> &str {
+    /// Returns a setting's value, or an empty string if it is unset.
+    pub(crate) fn setting(&self, name: &str) -> &str {
         self.settings.get(name).map_or("", |value| value.trim())
     }
 
     pub(crate) fn value<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.text(name).parse().ok()
+        self.setting(name).parse().ok()
     }
 }
 
-/// A topic.
 #[derive(Debug, Default)]
 pub(crate) struct Topic {
     pub(crate) name: String,
-    /// Of the partition that has the fewest.
+    /// The lowest replica count among the partitions.
     pub(crate) replicas: usize,
-    /// Each partition with two replicas has one.
+    /// Whether every partition with two replicas has a tie-breaker.
     pub(crate) has_tie_breakers: bool,
     pub(crate) min_in_sync: Option<usize>,
-    /// `write.caching`.
-    pub(crate) caches: bool,
-    /// It is a table whose `compression.type` is not `uncompressed`.
+    pub(crate) write_caching: bool,
+    /// Whether the topic is a table whose `compression.type` is not `uncompressed`.
     pub(crate) is_compressed_table: bool,
 }
 
-/// A data directory on this machine, and what lies below and around it.
+/// A local data directory, with its filesystem, host and broker process.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Host {
     pub(crate) data_dir: PathBuf,
-    /// It is one more of a broker whose first was looked at: what is said of the machine is said there.
+    /// True for a broker's additional log directories. Host checks run only for the first directory.
     #[serde(skip)]
     pub(crate) is_further: bool,
-    /// The broker whose it is, if that has answered.
+    /// The id of the directory's broker, if it responded.
     pub(crate) broker: Option<i32>,
-    /// Its permissions.
+    /// The directory's permission bits.
     pub(crate) mode: Option<u32>,
-    /// Linux's release.
+    /// The Linux kernel release.
     pub(crate) kernel: Option<String>,
     pub(crate) mount: Option<Mount>,
-    /// Free, and all.
+    /// Free and total.
     pub(crate) bytes: Option<(u64, u64)>,
     pub(crate) inodes: Option<(u64, u64)>,
-    /// How long syncs take there, or why one failed.
-    pub(crate) syncs: Option<Result<Syncs, String>>,
-    /// Of the broker's process; without one, what a broker would get that is started as the doctor was.
+    /// The fsync latency, or the error if the test write failed.
+    pub(crate) syncs: Option<Result<SyncLatency, String>>,
+    /// The limits of the broker's process, or else those that a broker would inherit from this environment.
     pub(crate) limits: Limits,
     pub(crate) process: Option<Process>,
     pub(crate) memory: Option<Memory>,
     pub(crate) clock: Clock,
-    /// What the admin port says at `/metrics` and `/readyz`.
+    /// The admin port's responses to `/metrics` and `/readyz`.
     #[serde(skip)]
     pub(crate) metrics: Option<String>,
     #[serde(skip)]
     pub(crate) readiness: Option<String>,
 }
 
-/// A filesystem where it is mounted.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Mount {
     pub(crate) point: PathBuf,
@@ -105,14 +101,14 @@ pub(crate) struct Mount {
     pub(crate) options: Vec<String>,
 }
 
-/// Appends of one page, each with its sync.
+/// The latency of appending one page and syncing it.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Syncs {
+pub(crate) struct SyncLatency {
     pub(crate) median_ms: f64,
     pub(crate) slowest_ms: f64,
 }
 
-/// `None` is no limit.
+/// Resource limits. `None` means unlimited.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Limits {
     pub(crate) open_files: Option<u64>,
@@ -120,7 +116,7 @@ pub(crate) struct Limits {
     pub(crate) address_bytes: Option<u64>,
 }
 
-/// The process that holds a data directory.
+/// The process that holds a data directory's lock.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Process {
     pub(crate) id: u32,
@@ -129,17 +125,16 @@ pub(crate) struct Process {
     pub(crate) swapped_bytes: u64,
 }
 
-/// Of the machine, or of the broker's control group where that has less.
+/// The host's memory, or the broker's cgroup limit if that is lower.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Memory {
     pub(crate) bytes: u64,
-    /// What programs do not need, and the page cache can have.
+    /// Memory that is available for the page cache.
     pub(crate) available_bytes: u64,
     pub(crate) swap_bytes: u64,
     pub(crate) swappiness: Option<u64>,
 }
 
-/// The machine's clock.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Clock {
     pub(crate) is_synchronized: Option<bool>,

@@ -1,7 +1,7 @@
-//! `weir doctor`: what to change of a cluster and of the machine that one of its brokers runs on, worst first.
+//! `weir doctor`: checks a cluster and a broker's host for problems, most severe first.
 //!
-//! [`collect`] gathers [`facts`], and changes nothing; [`checks`] is pure. What could not be looked at is said, for no finding is not
-//! the same as nothing wrong.
+//! [`collect`] gathers [`facts`] and changes nothing; [`checks`] is pure. Skipped checks are reported, so that the
+//! absence of findings is not mistaken for health.
 
 mod checks;
 pub(super) mod collect;
@@ -45,10 +45,10 @@ pub(super) struct TargetArgs {
     pub(super) cluster: ClusterArgs,
 }
 
-/// What was found.
+/// The output of `weir doctor`.
 #[derive(Debug, Serialize)]
 pub(super) struct Diagnosis {
-    /// Whether there is no problem; warnings and advice may be there.
+    /// True if there are no problems. There may be warnings and advice.
     healthy: bool,
     findings: Vec<Finding>,
     looked_at: Vec<String>,
@@ -57,7 +57,7 @@ pub(super) struct Diagnosis {
 
 impl Diagnosis {
     pub(super) fn of(facts: &Facts) -> Self {
-        let findings = checks::judge(facts);
+        let findings = checks::run_all(facts);
         let brokers = facts.brokers.iter().map(|it| format!("broker {}", it.id));
         let hosts = facts.hosts.iter().map(|host| match &host.syncs {
             Some(Ok(syncs)) => format!("{} (fsync takes {:.1} ms)", host.data_dir.display(), syncs.median_ms),
@@ -67,7 +67,7 @@ impl Diagnosis {
             healthy: findings.iter().all(|it| it.severity != Severity::Problem),
             findings,
             looked_at: brokers.chain(hosts).collect(),
-            not_looked_at: facts.unseen.clone(),
+            not_looked_at: facts.skipped.clone(),
         }
     }
 }
@@ -89,15 +89,14 @@ impl Report for Diagnosis {
         if !self.looked_at.is_empty() {
             page.line(Cell::dim(format!("checked {}", self.looked_at.join(", "))));
         }
-        for unseen in &self.not_looked_at {
-            page.line(Cell::dim(format!("not checked: {unseen}")));
+        for skipped in &self.not_looked_at {
+            page.line(Cell::dim(format!("not checked: {skipped}")));
         }
     }
 }
 
-/// Runs `weir doctor`.
 pub(super) async fn run(args: &DoctorArgs) -> Result<(), ToolError> {
-    let diagnosis = Diagnosis::of(&collect::look(&args.target).await?.0);
+    let diagnosis = Diagnosis::of(&collect::gather_facts(&args.target).await?.0);
     args.output.show(&diagnosis)?;
     ToolError::reported_if(!diagnosis.healthy)
 }

@@ -33,7 +33,7 @@ pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
     for name in &args.names {
         outcomes.push(match cluster.delete_group(name).await {
             Ok(()) => Outcome::done(name),
-            // One alone says what to do.
+            // For a single group, return the error with a hint instead of a table.
             Err(problem) if args.names.len() == 1 => return Err(with_group_hint(&cluster, name, problem).await),
             Err(problem) => Outcome::failed(name, explain(&problem)),
         });

@@ -13,7 +13,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
-use crate::partitions::offsets_at_hand;
+use crate::partitions::available_offsets;
 use client::Cluster;
 use client::admin::{OffsetSpec, TopicPartition};
 use weir_health::{GroupOffset, GroupProgress, lag_of};
@@ -35,7 +35,7 @@ struct GroupDetails {
     state: String,
     kind: &'static str,
     assignor: String,
-    /// Records between what is committed and the end, over all partitions.
+    /// The total lag over all partitions.
     lag: Option<i64>,
     members: Vec<Member>,
     offsets: Vec<GroupOffset>,
@@ -55,32 +55,32 @@ impl Report for Vec<GroupDetails> {
     fn draw(&self, page: &mut Page) {
         for group in self {
             page.heading(&format!("group {}", group.name));
-            page.facts([
+            page.fields([
                 ("state", state_cell(&group.state)),
                 ("kind", Cell::plain(group.kind)),
                 (
                     "assignor",
-                    Cell::some(Some(&group.assignor).filter(|name| !name.is_empty())),
+                    Cell::or_dash(Some(&group.assignor).filter(|name| !name.is_empty())),
                 ),
                 ("lag", lag_cell(group.lag)),
             ]);
             Table::of(&group.members)
                 .column("member", |it| Cell::plain(&it.id))
-                .column("instance", |it| Cell::some(it.instance.as_ref()))
+                .column("instance", |it| Cell::or_dash(it.instance.as_ref()))
                 .column("client", |it| Cell::plain(&it.client_id))
                 .column("host", |it| Cell::plain(&it.host))
                 .column(">partitions", |it| Cell::plain(it.partitions))
                 .draw(page);
-            let reached = if group.kind == SHARE { ">start" } else { ">committed" };
+            let title = if group.kind == SHARE { ">start" } else { ">committed" };
             Table::of(&group.offsets)
                 .column("topic", |it| Cell::strong(&it.topic))
                 .column(">partition", |it| Cell::plain(it.partition))
-                .column(reached, |it| Cell::some(it.committed))
-                .column(">latest", |it| Cell::some(it.latest))
+                .column(title, |it| Cell::or_dash(it.committed))
+                .column(">latest", |it| Cell::or_dash(it.latest))
                 .column(">lag", |it| lag_cell(it.lag))
                 .column("member", |it| match &it.members {
                     Some(members) if members.len() > 1 => Cell::plain(format!("{} members", members.len())),
-                    _ => Cell::some(it.member.as_ref()),
+                    _ => Cell::or_dash(it.member.as_ref()),
                 })
                 .draw(page);
         }
@@ -101,21 +101,21 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
         Ok(group) => group,
         Err(problem) => return Err(with_group_hint(cluster, name, problem).await),
     };
-    let reached = GroupProgress::ask(cluster, name, group.kind).await?;
+    let progress = GroupProgress::ask(cluster, name, group.kind).await?;
     let assigned = group.members.iter().flat_map(|member| &member.partitions);
-    let partitions: BTreeSet<&TopicPartition> = reached.partitions().chain(assigned).collect();
-    // A topic that was deleted has no end, and what was committed for it may still be there.
-    let there = cluster.partitions().await?;
-    let asked = partitions.iter().filter(|it| there.contains(**it));
-    let asked: Vec<TopicPartition> = asked.map(|it| (*it).clone()).collect();
-    let latest = offsets_at_hand(cluster, &asked, OffsetSpec::Latest, output).await?;
-    let offsets = reached.offsets(&group.members, &latest);
+    let partitions: BTreeSet<&TopicPartition> = progress.partitions().chain(assigned).collect();
+    // Committed offsets can outlive a deleted topic, which has no end offsets to query.
+    let existing = cluster.partitions().await?;
+    let wanted = partitions.iter().filter(|it| existing.contains(**it));
+    let wanted: Vec<TopicPartition> = wanted.map(|it| (*it).clone()).collect();
+    let latest = available_offsets(cluster, &wanted, OffsetSpec::Latest, output).await?;
+    let offsets = progress.offsets(&group.members, &latest);
     Ok(GroupDetails {
         name: name.to_owned(),
         state: group.state,
         kind: group.kind,
         assignor: group.assignor,
-        lag: lag_of(&offsets, &there),
+        lag: lag_of(&offsets, &existing),
         members: (group.members.iter())
             .map(|member| Member {
                 id: member.id.clone(),
@@ -130,5 +130,9 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
 }
 
 fn lag_cell(lag: Option<i64>) -> Cell {
-    if lag == Some(0) { Cell::good(0) } else { Cell::some(lag) }
+    if lag == Some(0) {
+        Cell::good(0)
+    } else {
+        Cell::or_dash(lag)
+    }
 }

@@ -34,16 +34,15 @@ impl Report for Vec<GroupEntry> {
             .column("state", |it| {
                 it.state.as_deref().map_or_else(|| Cell::dim("-"), state_cell)
             })
-            .column("kind", |it| Cell::some(it.kind.as_ref()))
+            .column("kind", |it| Cell::or_dash(it.kind.as_ref()))
             .column("protocol", |it| {
-                Cell::some(Some(&it.protocol_type).filter(|text| !text.is_empty()))
+                Cell::or_dash(Some(&it.protocol_type).filter(|text| !text.is_empty()))
             })
             .column(">coordinator", |it| Cell::plain(it.coordinator))
             .draw(page);
     }
 }
 
-/// A group's state in its colour.
 pub(super) fn state_cell(state: &str) -> Cell {
     match state {
         "Stable" => Cell::good(state),
@@ -69,7 +68,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         });
     let all: Vec<_> = listed.collect();
     if all.is_empty() {
-        args.output.tell("no groups");
+        args.output.note("no groups");
     }
     args.output.show(&all)
 }

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use super::error::{ToolError, did_you_mean};
 use client::{ClientError, Cluster, ErrorCode};
 
-/// The kind of a share group.
+/// The group type of share groups.
 const SHARE: &str = "share";
 
 /// Arguments of `weir group`.
@@ -32,7 +32,6 @@ enum GroupCommand {
     Delete(delete::DeleteArgs),
 }
 
-/// Runs `weir group …`.
 pub(super) async fn run(args: &GroupArgs) -> Result<(), ToolError> {
     match &args.command {
         GroupCommand::List(args) => list::run(args).await,
@@ -42,7 +41,7 @@ pub(super) async fn run(args: &GroupArgs) -> Result<(), ToolError> {
     }
 }
 
-/// Names the most similar group where there is none of that name.
+/// Converts a client error, suggesting a similar name if the group does not exist.
 async fn with_group_hint(cluster: &Cluster, name: &str, problem: ClientError) -> ToolError {
     if problem.code() != Some(ErrorCode::GROUP_ID_NOT_FOUND) {
         return problem.into();

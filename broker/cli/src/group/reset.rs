@@ -1,4 +1,4 @@
-//! `weir group reset`: first the plan, then, if told so, the change.
+//! `weir group reset`: prints the plan, and applies it with `--execute`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
-use crate::partitions::named_partitions;
+use crate::partitions::resolve_partitions;
 use crate::time::parse_time;
 use client::admin::{OffsetSpec, TopicPartition};
 use client::{Cluster, ErrorCode};
@@ -72,7 +72,7 @@ enum ResetTarget {
 }
 
 #[derive(Debug, Serialize)]
-struct Plan {
+struct ResetPlan {
     group: String,
     executed: bool,
     partitions: Vec<PartitionReset>,
@@ -82,15 +82,14 @@ struct Plan {
 struct PartitionReset {
     topic: String,
     partition: i32,
-    /// What is committed now.
+    /// The currently committed offset.
     from: Option<i64>,
     to: i64,
-    /// What went wrong.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
 
-impl Report for Plan {
+impl Report for ResetPlan {
     fn draw(&self, page: &mut Page) {
         let outcome = |it: &PartitionReset| match (&it.error, self.executed) {
             (Some(error), _) => Cell::bad(error),
@@ -100,7 +99,7 @@ impl Report for Plan {
         Table::of(&self.partitions)
             .column("topic", |it| Cell::strong(&it.topic))
             .column(">partition", |it| Cell::plain(it.partition))
-            .column(">from", |it| Cell::some(it.from))
+            .column(">from", |it| Cell::or_dash(it.from))
             .column(">to", |it| Cell::plain(it.to))
             .column("outcome", outcome)
             .draw(page);
@@ -108,7 +107,7 @@ impl Report for Plan {
 }
 
 impl ResetArgs {
-    fn goal(&self) -> ResetTarget {
+    fn reset_target(&self) -> ResetTarget {
         match (self.to_offset, self.to_time, self.shift_by) {
             (Some(offset), ..) => ResetTarget::Offset(offset),
             (_, Some(time), _) => ResetTarget::Time(time),
@@ -121,9 +120,9 @@ impl ResetArgs {
 
 pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    // A group that nobody knows begins with this reset.
+    // The reset creates the group if it does not exist.
     let is_share = match cluster.group(&args.group).await {
-        Ok(group) if !group.members.is_empty() => return Err(has_members(&args.group, group.members.len())),
+        Ok(group) if !group.members.is_empty() => return Err(active_members_error(&args.group, group.members.len())),
         Ok(group) if args.share && group.kind != SHARE => {
             return Err(ToolError::Failed(format!(
                 "{} is a {} group\n  omit --share, or choose another name",
@@ -134,18 +133,18 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => args.share,
         Err(problem) => return Err(problem.into()),
     };
-    let committed = reached(&cluster, &args.group, is_share).await?;
+    let committed = current_offsets(&cluster, &args.group, is_share).await?;
     let partitions = match args.all_topics {
         true => {
-            let there = cluster.partitions().await?;
-            let (kept, gone): (Vec<_>, Vec<_>) = committed.keys().cloned().partition(|it| there.contains(it));
+            let existing = cluster.partitions().await?;
+            let (kept, gone): (Vec<_>, Vec<_>) = committed.keys().cloned().partition(|it| existing.contains(it));
             for (topic, partition) in gone {
                 args.output
-                    .tell(&format!("skipping {topic}-{partition}: the partition no longer exists"));
+                    .note(&format!("skipping {topic}-{partition}: the partition no longer exists"));
             }
             kept
         }
-        false => named_partitions(&cluster, &args.topics).await?,
+        false => resolve_partitions(&cluster, &args.topics).await?,
     };
     if partitions.is_empty() {
         return Err(ToolError::Failed(format!(
@@ -153,8 +152,8 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
             args.group
         )));
     }
-    let target = targets(&cluster, &partitions, args.goal(), &committed).await?;
-    let mut plan = Plan {
+    let target = target_offsets(&cluster, &partitions, args.reset_target(), &committed).await?;
+    let mut plan = ResetPlan {
         group: args.group.clone(),
         executed: args.execute,
         partitions: (target.iter())
@@ -170,7 +169,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     if !args.execute {
         args.output.show(&plan)?;
         args.output
-            .tell("nothing was changed; add --execute to apply this plan");
+            .note("nothing was changed; add --execute to apply this plan");
         return Ok(());
     }
     let outcomes = match is_share {
@@ -196,8 +195,8 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     }
 }
 
-/// The group's partitions, and its offsets there. A share group has none where it has not begun.
-async fn reached(
+/// Returns the group's offset in each partition; `None` if a share group has no start offset there yet.
+async fn current_offsets(
     cluster: &Cluster,
     group: &str,
     is_share: bool,
@@ -210,7 +209,7 @@ async fn reached(
     Ok(offsets.map(|(partition, it)| (partition, Some(it.offset))).collect())
 }
 
-fn has_members(group: &str, count: usize) -> ToolError {
+fn active_members_error(group: &str, count: usize) -> ToolError {
     ToolError::Failed(format!(
         "group {group} has {count} active member{}, so its offsets cannot be reset\n  stop them first; `weir group describe {group}` \
          lists them",
@@ -218,19 +217,19 @@ fn has_members(group: &str, count: usize) -> ToolError {
     ))
 }
 
-async fn targets(
+async fn target_offsets(
     cluster: &Arc<Cluster>,
     partitions: &[TopicPartition],
     goal: ResetTarget,
     committed: &BTreeMap<TopicPartition, Option<i64>>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
-    let ask = async |spec| {
-        let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-        cluster.offsets(&asked, false).await
+    let list = async |spec| {
+        let specs: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        cluster.offsets(&specs, false).await
     };
-    let (earliest, latest) = (ask(OffsetSpec::Earliest).await?, ask(OffsetSpec::Latest).await?);
+    let (earliest, latest) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
     let by_time = match goal {
-        ResetTarget::Time(time) => ask(OffsetSpec::Time(time)).await?,
+        ResetTarget::Time(time) => list(OffsetSpec::Time(time)).await?,
         _ => BTreeMap::new(),
     };
     let mut targets = BTreeMap::new();
@@ -238,7 +237,7 @@ async fn targets(
         let offset = |of: &BTreeMap<TopicPartition, Option<i64>>| of.get(partition).copied().flatten();
         let (first, end) = (offset(&earliest).unwrap_or(0), offset(&latest).unwrap_or(0));
         let now = offset(committed);
-        let to = target(goal, first, end, now, offset(&by_time)).ok_or_else(|| {
+        let to = target_offset(goal, first, end, now, offset(&by_time)).ok_or_else(|| {
             ToolError::Failed(format!(
                 "cannot shift {}-{}: the group has no committed offset\n  set one with --to-earliest, --to-latest, --to-time or --to-offset",
                 partition.0, partition.1
@@ -249,9 +248,9 @@ async fn targets(
     Ok(targets)
 }
 
-/// The offset to commit, within what is there; `None` where a shift has nothing to begin at. No record behind a time is
-/// the end.
-fn target(goal: ResetTarget, first: i64, end: i64, committed: Option<i64>, by_time: Option<i64>) -> Option<i64> {
+/// Returns the offset to commit, clamped to the log, or `None` for a shift without a committed offset. A time after the
+/// last record resolves to the end.
+fn target_offset(goal: ResetTarget, first: i64, end: i64, committed: Option<i64>, by_time: Option<i64>) -> Option<i64> {
     let wanted = match goal {
         ResetTarget::Offset(offset) => offset,
         ResetTarget::Time(_) => by_time.unwrap_or(end),
@@ -264,11 +263,11 @@ fn target(goal: ResetTarget, first: i64, end: i64, committed: Option<i64>, by_ti
 
 #[cfg(test)]
 mod tests {
-    use super::{ResetTarget, target};
+    use super::{ResetTarget, target_offset};
 
     #[test]
-    fn targets_stay_within_the_log() {
-        let of = |goal, committed, by_time| target(goal, 10, 20, committed, by_time);
+    fn clamps_target_offset_to_log_range() {
+        let of = |goal, committed, by_time| target_offset(goal, 10, 20, committed, by_time);
         assert_eq!(of(ResetTarget::Offset(15), None, None), Some(15));
         assert_eq!(of(ResetTarget::Offset(3), None, None), Some(10));
         assert_eq!(of(ResetTarget::Offset(30), None, None), Some(20));

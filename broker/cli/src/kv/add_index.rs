@@ -6,13 +6,13 @@ use clap::Args;
 use model::Index;
 
 use super::scan::warn;
-use super::stats::unique_state;
+use super::stats::await_unique_index;
 use super::{TableArgs, indexes};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, url_encode};
 
-/// So long the broker may take to look at the rows for a warning.
+/// How long to wait for the check whether the index would be empty.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
@@ -28,8 +28,8 @@ pub(super) struct AddIndexArgs {
 pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let mut list = indexes::read(&cluster, &args.table.table).await?;
-    // It is only advice: the index is added without it if HTTP is disabled, or the table is still loading.
-    _ = tokio::time::timeout(WARNING_TIMEOUT, warn_if_useless(args)).await;
+    // Best effort: the index is still added if HTTP is disabled or the table is still loading.
+    _ = tokio::time::timeout(WARNING_TIMEOUT, warn_if_index_empty(args)).await;
     if !list.contains(&args.index) {
         list.push(args.index.clone());
         indexes::write(&cluster, &args.table.table, &list).await?;
@@ -37,7 +37,7 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     eprintln!("{}", indexes::summary(&args.table.table, &list));
     if args.index.is_unique() {
         let name = args.index.clone().plain().to_string();
-        let state = unique_state(&args.table.table, &name, &args.cluster).await?;
+        let state = await_unique_index(&args.table.table, &name, &args.cluster).await?;
         if state.starts_with("failed") {
             return Err(ToolError::Failed(format!("index {} {state}", args.index)));
         }
@@ -46,13 +46,16 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// Warns if the rows have nothing that the index can hold, by having a search explained that would use it.
-async fn warn_if_useless(args: &AddIndexArgs) -> Result<(), ToolError> {
+/// Warns if no row has a value for the index. Runs `explain` on a query that would use the index.
+async fn warn_if_index_empty(args: &AddIndexArgs) -> Result<(), ToolError> {
     let fields: Vec<_> = args.index.fields().iter().map(ToString::to_string).collect();
     let search = match args.index.is_text() {
-        true => format!("where={}", escaped(&format!("{} matches 'a'", fields[0]))),
-        false => format!("order={}", escaped(&fields.join(","))),
+        true => format!("where={}", url_encode(&format!("{} matches 'a'", fields[0]))),
+        false => format!("order={}", url_encode(&fields.join(","))),
     };
-    let asked = HttpRequest::get(format!("{}?explain&{search}", http_client::table(&args.table.table)));
-    warn(&HttpClient::new(&args.cluster)?.ask(asked).await?.body)
+    let request = HttpRequest::get(format!(
+        "{}?explain&{search}",
+        http_client::table_path(&args.table.table)
+    ));
+    warn(&HttpClient::new(&args.cluster)?.send(request).await?.body)
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use model::{Index, KeyFormat};
 
 use super::indexes;
-use super::row::seconds;
+use super::row::parse_seconds;
 use super::transfer::log::Log;
 use crate::error::ToolError;
 use crate::topic::create::{CreateOptions, create};
@@ -28,7 +28,7 @@ pub(super) struct CreateArgs {
     #[arg(long = "index", value_name = "INDEX")]
     indexes: Vec<Index>,
     /// Expire each row this long after its last write: seconds, or 30m, 12h, 30d
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     ttl: Option<u64>,
     #[command(flatten)]
     options: CreateOptions,
@@ -45,7 +45,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
 }
 
 impl CreateArgs {
-    /// The settings beside those of `--config`.
+    /// Returns the settings to apply in addition to `--config`.
     fn settings(&self) -> Result<Vec<(String, String)>, ToolError> {
         let is_given = |name: &str| self.options.configs.iter().any(|it| it.name == name);
         let indexes = Some(Index::text(&self.indexes)).filter(|text| !text.is_empty());

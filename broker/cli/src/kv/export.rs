@@ -14,7 +14,7 @@ use model::SkipReason;
 use super::stats::Stats;
 use super::transfer::log::{self, Log};
 use super::transfer::target::Target;
-use super::transfer::{self, FormatName, STANDARD, counted, now_ms, schema_rows, topic_export};
+use super::transfer::{self, FormatName, STDIO_NAME, now_ms, plural, schema_rows, topic_export};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::error::{ToolError, did_you_mean};
@@ -48,33 +48,32 @@ pub(super) struct TableCopy {
     pub(super) origin: Origin,
 }
 
-/// What was written.
 pub(super) struct ExportReport {
     origin: Origin,
     rows: u64,
-    /// Keys whose latest record is no row.
+    /// Keys whose latest record is not a valid row.
     invalid: u64,
     bytes: u64,
 }
 
 pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
-    let of_files = args.format.is_some();
-    if let Some(theirs) = args.database.theirs(&args.table.table, &args.file, of_files)? {
+    let file_only = args.format.is_some();
+    if let Some(db_table) = args.database.database_table(&args.table.table, &args.file, file_only)? {
         return args
             .database
-            .run(&args.cluster, &args.table.table, &theirs, args.allow_skipped)
+            .run(&args.cluster, &args.table.table, &db_table, args.allow_skipped)
             .await;
     }
     let format = args.format()?;
-    let place = (args.file != STANDARD)
-        .then(|| transfer::place(&args.file))
+    let location = (args.file != STDIO_NAME)
+        .then(|| transfer::parse_location(&args.file))
         .transpose()?;
     let (cluster, name) = (args.cluster.connect().await?, &args.table.table);
     let Some(log) = Log::find_topic(&cluster, name).await? else {
         return Err(not_found(&cluster, name).await);
     };
-    let target = match &place {
-        Some(place) => Target::open(place).await?,
+    let target = match &location {
+        Some(location) => Target::open(location).await?,
         None => Target::standard_output(),
     };
     let is_stream = target.is_stream();
@@ -86,19 +85,19 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     };
     tokio::select! {
         biased;
-        // Who waits for a stream's reader hears no signal: there it ends the process, as ever.
-        () = signals::stopped(), if !is_stream => Err(ToolError::Failed(format!("interrupted: {} was not written", args.file))),
+        // A write blocked on a stream would never notice the signal, so streams keep the default handler.
+        () = signals::shutdown_signal(), if !is_stream => Err(ToolError::Failed(format!("interrupted: {} was not written", args.file))),
         exported = export => exported,
     }
 }
 
 async fn export_table(args: &ExportArgs, log: &Log, format: Format, target: Target) -> Result<(), ToolError> {
-    let copy = TableCopy::of_rows(log, &args.cluster, &target.folder()).await?;
+    let copy = TableCopy::read_decoded(log, &args.cluster, &target.spool_dir()).await?;
     let exported = copy.write(log, format, target).await?;
     match has_schemas(&log.settings) {
         true => eprintln!(
             "exported {} of {} ({}), decoded with their schemas",
-            counted(exported.rows, "row"),
+            plural(exported.rows, "row"),
             log.topic.name,
             human_bytes(exported.bytes)
         ),
@@ -107,7 +106,7 @@ async fn export_table(args: &ExportArgs, log: &Log, format: Format, target: Targ
     check_complete(log, args.allow_skipped)
 }
 
-/// Fails if rows were left out of an export.
+/// Fails if the export skipped any rows, unless that is allowed.
 pub(super) fn check_complete(log: &Log, allow_skipped: bool) -> Result<(), ToolError> {
     let problem = log.incomplete().filter(|_| !allow_skipped);
     problem.map_or(Ok(()), |problem| Err(ToolError::Failed(problem)))
@@ -115,13 +114,13 @@ pub(super) fn check_complete(log: &Log, allow_skipped: bool) -> Result<(), ToolE
 
 impl ExportArgs {
     fn format(&self) -> Result<Format, ToolError> {
-        let is_standard = self.file == STANDARD;
+        let is_stdout = self.file == STDIO_NAME;
         match self.format.map(Format::from).or_else(|| Format::of_name(&self.file)) {
-            Some(Format::Parquet) if is_standard && std::io::stdout().is_terminal() => Err(ToolError::Usage(
+            Some(Format::Parquet) if is_stdout && std::io::stdout().is_terminal() => Err(ToolError::Usage(
                 "cannot write Parquet to a terminal: pass a file name, or use a pipe".to_owned(),
             )),
             Some(format) => Ok(format),
-            None if is_standard => Ok(Format::JsonLines),
+            None if is_stdout => Ok(Format::JsonLines),
             None => Err(ToolError::Usage(format!(
                 "cannot infer the format of {}: use the extension .parquet, .csv or .jsonl, or add --format; for SQLite, use sqlite:FILE",
                 self.file
@@ -130,8 +129,8 @@ impl ExportArgs {
     }
 }
 
-/// The log of a table that has to be there.
-pub(super) async fn table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, ToolError> {
+/// Returns a table's log, or an error if the table does not exist.
+pub(super) async fn open_table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, ToolError> {
     match Log::find(cluster, name).await? {
         Some(log) => Ok(log),
         None => Err(not_found(cluster, name).await),
@@ -147,19 +146,19 @@ async fn not_found(cluster: &Cluster, name: &str) -> ToolError {
 }
 
 impl TableCopy {
-    /// Reads a table as it is now. Its rows are kept in this folder.
-    pub(super) async fn of(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
+    /// Reads a table's current rows into a spool in `folder`.
+    pub(super) async fn read_raw(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
         if log.is_view {
             // Fails unless the view is running, which its log does not show.
-            let count = format!("{}?count", http_client::table(&log.topic.name));
-            HttpClient::new(cluster)?.ask(HttpRequest::get(count)).await?;
+            let count = format!("{}?count", http_client::table_path(&log.topic.name));
+            HttpClient::new(cluster)?.send(HttpRequest::get(count)).await?;
         }
-        let begun_ms = now_ms();
-        let mut spool = Spool::new(folder, begun_ms)?;
+        let started_ms = now_ms();
+        let mut spool = Spool::new(folder, started_ms)?;
         let reached = log
             .read_to_end(log.offsets(OffsetSpec::Earliest).await?, &mut spool)
             .await?;
-        if let Some(warning) = log.lost_deletions(&reached, begun_ms) {
+        if let Some(warning) = log.tombstone_warning(&reached, started_ms) {
             eprintln!("weir: {warning}");
         }
         let origin = Origin {
@@ -172,10 +171,11 @@ impl TableCopy {
         Ok(TableCopy { spool, origin })
     }
 
-    /// The same with values that have schemas as JSON. Those are read one after the other, and are of a table of JSON then.
-    pub(super) async fn of_rows(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
+    /// Like `read_raw`, but decodes schema-encoded values to JSON. Such rows come from a scan, not one point in time,
+    /// and the copy gets the settings of a JSON table.
+    pub(super) async fn read_decoded(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
         if !has_schemas(&log.settings) {
-            return TableCopy::of(log, cluster, folder).await;
+            return TableCopy::read_raw(log, cluster, folder).await;
         }
         let mut origin = Origin {
             table: log.topic.name.clone(),
@@ -189,13 +189,13 @@ impl TableCopy {
             .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
         let mut spool = Spool::new(folder, origin.taken_ms)?;
         schema_rows::read(&HttpClient::new(cluster)?, &origin.table, &mut spool).await?;
-        log.note_skipped(Stats::ask(&origin.table, cluster).await?.skipped());
+        log.note_skipped(Stats::fetch(&origin.table, cluster).await?.skipped());
         Ok(TableCopy { spool, origin })
     }
 
     pub(super) async fn write(self, log: &Log, format: Format, target: Target) -> Result<ExportReport, ToolError> {
         let (spool, origin) = (self.spool, self.origin.clone());
-        let filled = target.fill(move |out| {
+        let filled = target.write_with(move |out| {
             let mut rows = spool.finish()?;
             Ok((rows.count(), files::write(&mut rows, &origin, format, out)?))
         });
@@ -213,18 +213,14 @@ impl TableCopy {
 impl fmt::Display for ExportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (rows, size, offsets) = (
-            counted(self.rows, "row"),
+            plural(self.rows, "row"),
             human_bytes(self.bytes),
-            log::shown(&self.origin.offsets),
+            log::format_offsets(&self.origin.offsets),
         );
         write!(f, "{rows} of {} ({size}), up to offsets {offsets}", self.origin.table)?;
         match self.invalid {
             0 => Ok(()),
-            count => write!(
-                f,
-                "; skipped {} whose value is not a JSON object",
-                counted(count, "key")
-            ),
+            count => write!(f, "; skipped {} whose value is not a JSON object", plural(count, "key")),
         }
     }
 }

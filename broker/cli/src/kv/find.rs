@@ -1,4 +1,4 @@
-//! `weir kv find`: the rows that have some words.
+//! `weir kv find`: full-text search.
 
 use clap::Args;
 use model::{Condition, FieldPath, Index, Test, Words};
@@ -26,10 +26,10 @@ struct IndexList {
 }
 
 pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
-    let narrowed = args.rows.condition.parse::<Condition>();
-    let narrowed = narrowed.map_err(|problem| ToolError::Failed(problem.to_string()))?;
+    let filter = args.rows.condition.parse::<Condition>();
+    let filter = filter.map_err(|problem| ToolError::Failed(problem.to_string()))?;
     let fields = match args.fields.is_empty() {
-        true => indexed(&args.rows).await?,
+        true => text_indexed_fields(&args.rows).await?,
         false => args.fields.clone(),
     };
     let words = Words::new(&args.words.join(" "));
@@ -40,14 +40,13 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
             args.rows.table.table
         )));
     };
-    scan::print(&args.rows, &(in_any & narrowed).to_string()).await
+    scan::print(&args.rows, &(in_any & filter).to_string()).await
 }
 
-/// The fields that have a text index.
-async fn indexed(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
-    let asked = HttpRequest::get(format!("{}?stats", http_client::table(&args.table.table)));
-    let known: IndexList = scan::read(&HttpClient::new(&args.cluster)?.ask(asked).await?.body)?;
-    let indexes = known.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
+async fn text_indexed_fields(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
+    let request = HttpRequest::get(format!("{}?stats", http_client::table_path(&args.table.table)));
+    let stats: IndexList = scan::decode(&HttpClient::new(&args.cluster)?.send(request).await?.body)?;
+    let indexes = stats.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
     let indexes = indexes.filter(Index::is_text);
     Ok(indexes.flat_map(|index| index.fields().to_vec()).collect())
 }

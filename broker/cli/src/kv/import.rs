@@ -1,4 +1,4 @@
-//! `weir kv import`: a file or folder is read and checked to its end, then its rows are written.
+//! `weir kv import`. The whole file or folder is read and validated before any row is written.
 
 use std::fs::File;
 
@@ -11,7 +11,8 @@ use model::Values;
 use super::transfer::folder::Folder;
 use super::transfer::log::Log;
 use super::transfer::{
-    self, FormatName, STANDARD, and, beside, counted, field_types, memory, now_ms, schema_rows, source, table_writer,
+    self, FormatName, STDIO_NAME, field_types, memory, now_ms, plural, run_blocking, schema_rows, source, table_writer,
+    with_hint,
 };
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
@@ -70,69 +71,69 @@ enum Input {
 
 pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let name = &args.table.table;
-    let of_csv = args.separator.is_some() || args.decimal.is_some() || !args.text.is_empty();
-    let of_files = of_csv || args.format.is_some() || args.encoding.is_some() || args.generate_key;
-    if let Some(theirs) = args.database.theirs(name, &args.file, of_files)? {
+    let csv_only = args.separator.is_some() || args.decimal.is_some() || !args.text.is_empty();
+    let file_only = csv_only || args.format.is_some() || args.encoding.is_some() || args.generate_key;
+    if let Some(db_table) = args.database.database_table(name, &args.file, file_only)? {
         let import = database::import::Import {
             cluster: &args.cluster,
             name,
-            theirs: &theirs,
+            db_table: &db_table,
             partitions: args.partitions.unwrap_or(1),
-            is_dry: args.dry_run,
-            reading: &|existing| args.reading(existing),
+            dry_run: args.dry_run,
+            options: &|existing| args.import_options(existing),
         };
         return args.database.run(&import).await;
     }
-    let place = (args.file != STANDARD)
-        .then(|| transfer::place(&args.file))
+    let location = (args.file != STDIO_NAME)
+        .then(|| transfer::parse_location(&args.file))
         .transpose()?;
     let cluster = args.cluster.connect().await?;
     let existing = Log::find(&cluster, name).await?;
-    let mut import = FileImport::new(args.reading(existing.as_ref())?);
+    let mut import = FileImport::new(args.import_options(existing.as_ref())?);
     (import.decimal, import.charset, import.generates_keys) = (args.decimal, args.encoding, args.generate_key);
-    let called = if place.is_some() {
+    let label = if location.is_some() {
         args.file.as_str()
     } else {
         "standard input"
     };
-    let input = match &place {
-        Some(place) => match Folder::list(place).await? {
+    let input = match &location {
+        Some(location) => match Folder::list(location).await? {
             Some(folder) => Input::Folder(folder),
-            None => Input::File(source::open(place, &import).await?),
+            None => Input::File(source::open(location, &import).await?),
         },
         None => Input::File(source::standard_input(&import)?),
     };
     let (Destination::Existing(wanted) | Destination::New(wanted)) = import.options.destination.clone();
-    let unread = |problem: files::Error| ToolError::Failed(format!("{called}: {problem}\n  nothing was written"));
-    let in_table = match (&existing, &input) {
+    let read_error = |problem: files::Error| ToolError::Failed(format!("{label}: {problem}\n  nothing was written"));
+    let types = match (&existing, &input) {
         (Some(log), Input::File(file)) => {
-            args.field_types(log, import.untyped_columns(file).map_err(unread)?)
+            args.field_types(log, import.untyped_columns(file).map_err(read_error)?)
                 .await?
         }
         (Some(log), Input::Folder(_)) => args.field_types(log, Vec::new()).await?,
         (None, _) => FieldTypes::default(),
     };
     let read = match input {
-        Input::File(file) => beside(move || import.read(file, in_table)).await,
+        Input::File(file) => run_blocking(move || import.read(file, types)).await,
         Input::Folder(folder) => {
             // A folder's name says nothing about its files, even if it ends in `.csv`.
             import.options.format = args.format.map(Format::from);
-            folder.read(import, in_table).await
+            folder.read(import, types).await
         }
     };
-    let read = read.map_err(unread)?;
-    let rows = read.spool.finish().map_err(unread)?;
+    let read = read.map_err(read_error)?;
+    let rows = read.spool.finish().map_err(read_error)?;
     let replaced = (read.count > rows.count()).then(|| {
         format!(
             "skipped {} with a duplicate key; the last row wins",
-            counted(read.count - rows.count(), "row")
+            plural(read.count - rows.count(), "row")
         )
     });
-    let ended = (read.ended > 0).then(|| format!("skipped {} that had expired", counted(read.ended, "row")));
-    for note in read.notes.into_iter().chain(replaced).chain(ended) {
-        eprintln!("weir: {called}: {note}");
+    let expired = (read.ended > 0).then(|| format!("skipped {} that had expired", plural(read.ended, "row")));
+    for note in read.notes.into_iter().chain(replaced).chain(expired) {
+        eprintln!("weir: {label}: {note}");
     }
-    if let Some(problem) = transfer::incomplete(called, read.missing) {
+    if let Some(problem) = transfer::incomplete_warning(label, read.missing) {
         warn(&problem);
     }
     let partitions = match &existing {
@@ -144,35 +145,35 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     };
     memory::check(&cluster, rows.count(), partitions as usize).await?;
     if args.dry_run {
-        eprintln!("would import {} into {name}", counted(rows.count(), "row"));
+        eprintln!("would import {} into {name}", plural(rows.count(), "row"));
         return Ok(());
     }
-    let is_encoded_there = has_schemas(&wanted) && !has_schemas(&read.settings);
+    let broker_encodes = has_schemas(&wanted) && !has_schemas(&read.settings);
     let topic = match existing {
         Some(log) => log.topic,
         None => {
             let mut settings = read.settings.clone();
             settings.extend(wanted);
-            let made = table_writer::make(&cluster, name, &settings, partitions).await;
-            made.map_err(|problem| and(problem, "no row was written"))?
+            let created = table_writer::create(&cluster, name, &settings, partitions).await;
+            created.map_err(|problem| with_hint(problem, "no row was written"))?
         }
     };
-    let written = match is_encoded_there {
-        true => schema_rows::fill(&HttpClient::new(&args.cluster)?, name, rows).await,
-        false => memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await,
+    let written = match broker_encodes {
+        true => schema_rows::write_rows(&HttpClient::new(&args.cluster)?, name, rows).await,
+        false => memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await,
     };
     let written = written.map_err(|problem| {
-        and(
+        with_hint(
             problem,
             "it is safe to retry the import: it overwrites the rows that it has written",
         )
     })?;
-    eprintln!("imported {} into {name}", counted(written, "row"));
+    eprintln!("imported {} into {name}", plural(written, "row"));
     Ok(())
 }
 
 impl ImportArgs {
-    /// The types of the table's fields. An import needs no permission to read, so it goes on with a warning if the scan fails.
+    /// Returns the table's field types. An import does not require read permission, so a failed scan is only a warning.
     async fn field_types(&self, log: &Log, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
         if Layout::of(&log.settings, 1)?.values == Values::Bytes && !has_schemas(&log.settings) {
             return Ok(FieldTypes::default());
@@ -192,7 +193,7 @@ impl ImportArgs {
         }
     }
 
-    fn reading(&self, existing: Option<&Log>) -> Result<ImportOptions, ToolError> {
+    fn import_options(&self, existing: Option<&Log>) -> Result<ImportOptions, ToolError> {
         let destination = match existing {
             Some(log) if self.differs_from(log) => {
                 return Err(ToolError::Failed(format!(
@@ -203,10 +204,10 @@ impl ImportArgs {
             Some(log) => Destination::Existing(log.settings.clone()),
             None => Destination::New(self.config.iter().cloned().collect()),
         };
-        // A title or a name of CSV may begin as JSON does.
-        let named = Format::of_name(&self.file).filter(|format| *format == Format::Csv);
+        // Trust a `.csv` extension: a CSV title or header can start like JSON.
+        let by_extension = Format::of_name(&self.file).filter(|format| *format == Format::Csv);
         Ok(ImportOptions {
-            format: self.format.map(Format::from).or(named),
+            format: self.format.map(Format::from).or(by_extension),
             keys: self.key.clone(),
             texts: self.text.clone(),
             separator: self.separator,

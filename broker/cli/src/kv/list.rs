@@ -9,10 +9,9 @@ use super::stats::Stats;
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, counted};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
 
-/// Tables whose rows are counted at the same time.
-const MAX_CONCURRENT: usize = 8;
+const MAX_CONCURRENT_COUNTS: usize = 8;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -47,15 +46,15 @@ impl Report for Vec<TableEntry> {
         Table::of(self)
             .column("table", |it| Cell::strong(&it.name))
             .column(">partitions", |it| Cell::plain(it.partitions))
-            .column("key", |it| Cell::some(it.key_type.as_ref()))
-            .column("value", |it| Cell::some(it.value_format.as_ref()))
+            .column("key", |it| Cell::or_dash(it.key_type.as_ref()))
+            .column("value", |it| Cell::or_dash(it.value_format.as_ref()))
             .column(">rows", |it| match it.error {
                 Some(_) => Cell::bad("unknown"),
-                None => Cell::some(it.rows),
+                None => Cell::or_dash(it.rows),
             })
-            .column(">skipped", |it| Cell::some(it.invalid))
+            .column(">skipped", |it| Cell::or_dash(it.invalid))
             .column("indexes", |it| {
-                Cell::some(Some(it.indexes.join(" ")).filter(|text| !text.is_empty()))
+                Cell::or_dash(Some(it.indexes.join(" ")).filter(|text| !text.is_empty()))
             })
             .draw(page);
     }
@@ -66,18 +65,18 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     if !args.no_count {
         let count = |table| count_rows(table, &args.cluster);
         stream::iter(&mut tables)
-            .for_each_concurrent(MAX_CONCURRENT, count)
+            .for_each_concurrent(MAX_CONCURRENT_COUNTS, count)
             .await;
     }
     if tables.is_empty() {
-        args.output.tell(&match &args.filter {
+        args.output.note(&match &args.filter {
             Some(text) => format!("no table has {text:?} in its name"),
             None => "no tables; create one with `weir kv create TABLE`".to_owned(),
         });
     }
     args.output.show(&tables)?;
     if tables.iter().any(|table| table.invalid > Some(0)) {
-        args.output.tell("list skipped records with `weir kv skipped TABLE`");
+        args.output.note("list skipped records with `weir kv skipped TABLE`");
     }
     for table in &tables {
         if let Some(error) = &table.error {
@@ -99,7 +98,7 @@ async fn find_tables(args: &ListArgs) -> Result<Vec<TableEntry>, ToolError> {
         warn(&format!(
             "cannot read kv.enable of {} (first: {first}), so tables may be missing from the list\n  \
              this needs a Weir cluster and the DescribeConfigs permission",
-            counted(names.len().saturating_sub(enabled.len()) as u64, "topic")
+            plural(names.len().saturating_sub(enabled.len()) as u64, "topic")
         ));
     }
     let is_table = |name: &str| enabled.get(name).is_some_and(|value| value == "true");
@@ -128,7 +127,7 @@ async fn find_tables(args: &ListArgs) -> Result<Vec<TableEntry>, ToolError> {
 }
 
 async fn count_rows(table: &mut TableEntry, cluster: &ClusterArgs) {
-    match Stats::ask(&table.name, cluster).await {
+    match Stats::fetch(&table.name, cluster).await {
         Ok(stats) => (table.rows, table.invalid) = (Some(stats.rows), Some(stats.invalid)),
         Err(problem) => table.error = Some(problem.reason().to_owned()),
     }

@@ -1,4 +1,5 @@
-//! Tells a missing table from a missing row. The HTTP API reports both as a missing row, so the topic is looked up afterwards.
+//! Distinguishes a missing table from a missing row. The HTTP API reports both as a missing row, so the topic is looked
+//! up afterwards.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `weir kv …`: rows of tables, over HTTP at the address of the brokers; whole tables to files and back, by Kafka's protocol.
+//! `weir kv`. Row commands use HTTP on the brokers' client port; export and import use the Kafka protocol.
 
 mod add_index;
 mod create;
@@ -80,7 +80,6 @@ pub(super) struct TableArgs {
     table: String,
 }
 
-/// Runs `weir kv …`.
 pub(super) fn run(args: &KvArgs) -> Result<(), ToolError> {
     block_on(async {
         match &args.command {

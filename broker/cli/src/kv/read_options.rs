@@ -14,7 +14,7 @@ pub(super) struct ReadOptionArgs {
     #[arg(
         long,
         value_name = "TIME|REVISION",
-        value_parser = moment,
+        value_parser = parse_as_of,
         allow_hyphen_values = true,
         conflicts_with = "follower"
     )]
@@ -22,14 +22,13 @@ pub(super) struct ReadOptionArgs {
 }
 
 impl ReadOptionArgs {
-    /// What stands for it behind `?`.
-    pub(super) fn word(&self) -> Option<String> {
+    pub(super) fn query_param(&self) -> Option<String> {
         let as_of = self.as_of.map(|as_of| format!("as_of={as_of}"));
         as_of.or_else(|| self.follower.then(|| "follower".to_owned()))
     }
 }
 
-fn moment(text: &str) -> Result<AsOf, String> {
+fn parse_as_of(text: &str) -> Result<AsOf, String> {
     match text.parse() {
         Ok(revision) => Ok(AsOf::Revision(revision)),
         Err(_) => parse_time(text)

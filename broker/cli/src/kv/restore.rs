@@ -1,6 +1,6 @@
-//! `weir kv restore`: a snapshot and the log behind it are put together first, then the rows that they leave are written.
+//! `weir kv restore`: merges a snapshot with the log written after it, then writes the resulting rows.
 //!
-//! Invariant: it writes to no table that has had a record.
+//! Invariant: it never writes to a table that has ever had a record.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use objects::Location;
 
 use super::snapshot;
 use super::transfer::log::{self, Log};
-use super::transfer::{self, and, beside, counted, memory, now_ms, source, table_writer};
+use super::transfer::{self, memory, now_ms, plural, run_blocking, source, table_writer, with_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
-use crate::time::{parse_time, show_time};
+use crate::time::{format_time, parse_time};
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -43,19 +43,19 @@ pub(super) struct RestoreArgs {
 
 pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let name = &args.table;
-    let place = args.snapshot().await?;
+    let location = args.find_snapshot().await?;
     let cluster = args.cluster.connect().await?;
     let existing = Log::find(&cluster, name).await?;
     let destination = match &existing {
         Some(log) if log.offsets(OffsetSpec::Latest).await?.iter().any(|end| *end > 0) => {
             return Err(ToolError::Failed(format!(
-                "{name} already exists and has records: restore into a new table, or overwrite its rows with `weir kv import {name} {place}`"
+                "{name} already exists and has records: restore into a new table, or overwrite its rows with `weir kv import {name} {location}`"
             )));
         }
         Some(log) => Destination::Existing(log.settings.clone()),
         None => Destination::New(Settings::new()),
     };
-    let reading = ImportOptions {
+    let options = ImportOptions {
         format: Some(Format::Parquet),
         keys: Vec::new(),
         texts: Vec::new(),
@@ -64,52 +64,52 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         folder: std::env::temp_dir(),
         now_ms: now_ms(),
     };
-    let file = source::open(&place, &FileImport::new(reading.clone())).await?;
-    let unread =
-        |problem: &dyn std::fmt::Display| ToolError::Failed(format!("{place}: {problem}\n  nothing was written"));
-    let mut read = beside(move || files::read(file, &reading))
+    let file = source::open(&location, &FileImport::new(options.clone())).await?;
+    let read_error =
+        |problem: &dyn std::fmt::Display| ToolError::Failed(format!("{location}: {problem}\n  nothing was written"));
+    let mut read = run_blocking(move || files::read(file, &options))
         .await
-        .map_err(|problem| unread(&problem))?;
+        .map_err(|problem| read_error(&problem))?;
     let origin = read
         .origin
-        .ok_or_else(|| unread(&"the file is not a snapshot; use `weir kv import` for other Parquet files"))?;
+        .ok_or_else(|| read_error(&"the file is not a snapshot; use `weir kv import` for other Parquet files"))?;
     if args.until.is_some_and(|until| until < origin.taken_ms) {
-        return Err(unread(&format!(
+        return Err(read_error(&format!(
             "the snapshot was taken at {}, after --until",
-            show_time(origin.taken_ms)
+            format_time(origin.taken_ms)
         )));
     }
     if existing.as_ref().is_some_and(|log| has_schemas(&log.settings)) && !has_schemas(&origin.settings) {
-        return Err(unread(&format!(
-            "{name} has kv.value=schema, but these rows have no schema id; `weir kv import {name} {place}` encodes them"
+        return Err(read_error(&format!(
+            "{name} has kv.value=schema, but these rows have no schema id; `weir kv import {name} {location}` encodes them"
         )));
     }
-    if !is_alike(&read.settings, &origin)? {
-        return Err(unread(&format!(
+    if !formats_match(&read.settings, &origin)? {
+        return Err(read_error(&format!(
             "{name} has a different kv.key or kv.value: restore into a new table"
         )));
     }
-    let (time, offsets) = (show_time(origin.taken_ms), log::shown(&origin.offsets));
+    let (time, offsets) = (format_time(origin.taken_ms), log::format_offsets(&origin.offsets));
     eprintln!(
-        "{place} contains {} as of {time}, up to offsets {offsets}",
+        "{location} contains {} as of {time}, up to offsets {offsets}",
         origin.table.escape_debug()
     );
     if !args.snapshot_only {
-        let added = args.add_log(&cluster, &origin, &mut read.spool).await;
-        added.map_err(|problem| and(problem, "nothing was written; --snapshot-only restores without the log"))?;
+        let added = args.replay_log(&cluster, &origin, &mut read.spool).await;
+        added.map_err(|problem| with_hint(problem, "nothing was written; --snapshot-only restores without the log"))?;
     }
     let rows = read.spool.finish()?;
     let topic = match existing {
         Some(log) => log.topic,
-        None => table_writer::make(&cluster, name, &read.settings, origin.partitions()).await?,
+        None => table_writer::create(&cluster, name, &read.settings, origin.partitions()).await?,
     };
-    let written = memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await;
-    let again = format!("{name} is incomplete: delete it with `weir topic delete {name}` and restore it again");
+    let written = memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await;
+    let hint = format!("{name} is incomplete: delete it with `weir topic delete {name}` and restore it again");
     eprintln!(
         "restored {} as {name}",
-        counted(written.map_err(|problem| and(problem, again))?, "row")
+        plural(written.map_err(|problem| with_hint(problem, hint))?, "row")
     );
-    match transfer::incomplete(&place, read.missing) {
+    match transfer::incomplete_warning(&location, read.missing) {
         Some(problem) if !args.allow_skipped => Err(ToolError::Failed(format!(
             "{problem}\n  {name} is usable as it is; --allow-skipped turns this error into a warning"
         ))),
@@ -121,25 +121,25 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
 }
 
 impl RestoreArgs {
-    async fn snapshot(&self) -> Result<Location, ToolError> {
-        let place = transfer::place(&self.place)?;
-        let is_file = match &place.local {
+    async fn find_snapshot(&self) -> Result<Location, ToolError> {
+        let location = transfer::parse_location(&self.place)?;
+        let is_file = match &location.local {
             Some(path) => path.is_file(),
             None => Format::of_name(&self.place) == Some(Format::Parquet),
         };
         if is_file {
-            return Ok(place);
+            return Ok(location);
         }
-        let (all, until_ms) = (snapshot::all(&place).await?, self.until.unwrap_or(i64::MAX));
+        let (all, until_ms) = (snapshot::list(&location).await?, self.until.unwrap_or(i64::MAX));
         let newest = snapshots::newest(all, self.of.as_deref(), &self.table, until_ms);
-        snapshot::file_of(
+        snapshot::file_location(
             &self.place,
-            &newest.map_err(|why| ToolError::Failed(format!("{place}: {why}")))?,
+            &newest.map_err(|why| ToolError::Failed(format!("{location}: {why}")))?,
         )
     }
 
-    /// Adds what the table's log has behind its snapshot, and tells what that may lack.
-    async fn add_log(&self, cluster: &Arc<Cluster>, origin: &Origin, spool: &mut Spool) -> Result<(), ToolError> {
+    /// Replays the records after the snapshot into `spool`, and warns about writes that may be missing.
+    async fn replay_log(&self, cluster: &Arc<Cluster>, origin: &Origin, spool: &mut Spool) -> Result<(), ToolError> {
         let (name, from) = (origin.table.escape_debug(), origin.offsets.clone());
         let log = Log::find(cluster, &origin.table).await?;
         let Some(log) = log.filter(|log| log.topic.has_log_id(&origin.topic_id)) else {
@@ -152,18 +152,18 @@ impl RestoreArgs {
             eprintln!("weir: {lost}, so writes after the snapshot are not restored");
             return Ok(());
         }
-        let (begins, ends) = (
+        let (starts, ends) = (
             log.offsets(OffsetSpec::Earliest).await?,
             log.offsets(OffsetSpec::Latest).await?,
         );
         let has_offsets =
-            from.len() == ends.len() && (0..from.len()).all(|at| (begins[at]..=ends[at]).contains(&from[at]));
-        if !has_offsets || !is_alike(&log.settings, origin)? {
+            from.len() == ends.len() && (0..from.len()).all(|at| (starts[at]..=ends[at]).contains(&from[at]));
+        if !has_offsets || !formats_match(&log.settings, origin)? {
             return Err(ToolError::Failed(format!(
                 "the log of {name} does not continue the snapshot: its key or value type has changed, or it lacks those offsets (it \
                  has {} to {})",
-                log::shown(&begins),
-                log::shown(&ends)
+                log::format_offsets(&starts),
+                log::format_offsets(&ends)
             )));
         }
         let reached = match self.until {
@@ -172,10 +172,10 @@ impl RestoreArgs {
         };
         eprintln!(
             "replayed {} from the log, up to offsets {}",
-            counted(reached.records, "record"),
-            log::shown(&reached.offsets)
+            plural(reached.records, "record"),
+            log::format_offsets(&reached.offsets)
         );
-        if let Some(warning) = log.lost_deletions(&reached, origin.taken_ms) {
+        if let Some(warning) = log.tombstone_warning(&reached, origin.taken_ms) {
             eprintln!("weir: {warning}\n  `weir kv export {name}` exports its current rows");
         }
         if self.until.is_some() && reached.has_gaps {
@@ -187,8 +187,8 @@ impl RestoreArgs {
     }
 }
 
-/// Whether a table with these settings has keys and values as that of a snapshot had.
-fn is_alike(settings: &Settings, origin: &Origin) -> Result<bool, ToolError> {
+/// Whether these settings have the same key and value formats as the snapshot.
+fn formats_match(settings: &Settings, origin: &Origin) -> Result<bool, ToolError> {
     let (one, other) = (Layout::of(settings, 1)?, Layout::of(&origin.settings, 1)?);
     Ok(one.keys == other.keys && one.values == other.values)
 }

@@ -45,7 +45,7 @@ pub(super) struct PutArgs {
     #[arg(long, value_name = "REVISION", conflicts_with = "if_absent")]
     if_revision: Option<Revision>,
     /// Expire the row after this time: seconds, or 30m, 12h, 30d
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     ttl: Option<u64>,
     /// If this creates the table, store arbitrary bytes instead of JSON
     #[arg(long)]
@@ -69,23 +69,23 @@ pub(super) struct DelArgs {
 }
 
 pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
-    let mut path = http_client::row(&args.table.table, &args.key)?;
-    path.extend(args.reading.word().map(|word| format!("?{word}")));
-    let asked = HttpRequest::get(path);
-    let answer = HttpClient::new(&args.cluster)?.ask(asked).await;
-    let answer = missing_table::check(answer, &args.cluster, &args.table.table, &args.key).await?;
+    let mut path = http_client::row_path(&args.table.table, &args.key)?;
+    path.extend(args.reading.query_param().map(|param| format!("?{param}")));
+    let request = HttpRequest::get(path);
+    let response = HttpClient::new(&args.cluster)?.send(request).await;
+    let response = missing_table::check(response, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
-    let is_json = http_client::is_json(&answer.headers);
+    let is_json = http_client::is_json(&response.headers);
     let end: &[u8] = if is_json { b"\n" } else { b"" };
     stdout
-        .write_all(&answer.body)
+        .write_all(&response.body)
         .and_then(|()| stdout.write_all(end))
         .and_then(|()| stdout.flush())
         .map_err(ToolError::from_output)
 }
 
 pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
-    let mut path = http_client::row(&args.table.table, &args.key)?;
+    let mut path = http_client::row_path(&args.table.table, &args.key)?;
     path.extend(args.ttl.map(|ttl| format!("?ttl={ttl}")));
     let value = match &args.value {
         Some(value) => value.clone().into_bytes(),
@@ -101,34 +101,34 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
         "application/json"
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    let asked = HttpRequest {
+    let request = HttpRequest {
         method: Method::PUT,
         path,
         headers,
         body: value.into(),
     };
-    let answer = HttpClient::new(&args.cluster)?.ask(asked).await?;
-    let revision = answer.headers.get(header::ETAG).and_then(|tag| tag.to_str().ok());
+    let response = HttpClient::new(&args.cluster)?.send(request).await?;
+    let revision = response.headers.get(header::ETAG).and_then(|tag| tag.to_str().ok());
     if let Some(revision) = revision {
-        // The result is the row: this is for people.
+        // Informational, so it goes to stderr.
         eprintln!("{} is at revision {}", args.key, revision.trim_matches('"'));
     }
     Ok(())
 }
 
 pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
-    let asked = HttpRequest {
+    let request = HttpRequest {
         method: Method::DELETE,
-        path: http_client::row(&args.table.table, &args.key)?,
+        path: http_client::row_path(&args.table.table, &args.key)?,
         headers: if_match(args.if_revision),
         ..HttpRequest::default()
     };
-    let deleted = HttpClient::new(&args.cluster)?.ask(asked).await.map(drop);
+    let deleted = HttpClient::new(&args.cluster)?.send(request).await.map(drop);
     missing_table::check(deleted, &args.cluster, &args.table.table, &args.key).await
 }
 
-/// A length of time, in seconds.
-pub(super) fn seconds(text: &str) -> Result<u64, String> {
+/// Parses a duration such as `90` or `30m` into seconds.
+pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
     let expected = || "expected a number of seconds, or a duration such as 30m, 12h or 30d".to_owned();
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);
@@ -139,7 +139,7 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
     u64::try_from(end.timestamp().as_second() - now.timestamp().as_second()).map_err(|_| expected())
 }
 
-/// Reads standard input, up to the record limit of any topic.
+/// Reads standard input, up to the largest record size that any topic allows.
 fn read_value() -> Result<Vec<u8>, ToolError> {
     let (limit, mut value) = (RecordLimit::default(), Vec::new());
     let mut input = std::io::stdin().take(limit.bytes() as u64 + 1);

@@ -22,7 +22,7 @@ impl RowRules {
     }
 
     /// Whether a value matches `kv.value`.
-    pub(crate) fn is_value(&self, value: &[u8]) -> bool {
+    pub(crate) fn is_valid_value(&self, value: &[u8]) -> bool {
         match self.has_schemas {
             true => value.len() >= SCHEMA_PREFIX_BYTES && value[0] == 0,
             false => self.layout.is_value(value),
@@ -30,7 +30,7 @@ impl RowRules {
     }
 
     /// Why a table skips a record, and the specific cause; `None` for a row.
-    pub(super) fn problem(&self, partition: i32, key: &[u8], value: &[u8]) -> Option<(SkipReason, String)> {
+    pub(super) fn skip_reason(&self, partition: i32, key: &[u8], value: &[u8]) -> Option<(SkipReason, String)> {
         let Layout { keys, partitioner, .. } = &self.layout;
         let expected = self.layout.partition(key);
         let (reason, cause) = if expected != partition {
@@ -38,7 +38,7 @@ impl RowRules {
             (SkipReason::WrongPartition, Some(cause))
         } else if !keys.fits(key) {
             (SkipReason::InvalidKey, keys.check(key).err().map(|it| it.to_string()))
-        } else if self.is_value(value) {
+        } else if self.is_valid_value(value) {
             return None;
         } else if self.has_schemas {
             let cause = "the value does not start with a zero byte and a schema id, as kv.value=schema requires";

@@ -1,4 +1,4 @@
-//! `weir kv scan`: rows, a page after the other.
+//! `weir kv scan`: fetches and prints rows page by page.
 
 use std::io::{BufWriter, Write};
 
@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, url_encode};
 
 #[derive(Debug, Args)]
 pub(super) struct ScanArgs {
@@ -60,7 +60,7 @@ enum RowFormat {
     Json,
 }
 
-/// A page as the HTTP API gives it.
+/// One page of a scan response.
 #[derive(Deserialize)]
 struct Page<'a> {
     #[serde(borrow)]
@@ -83,9 +83,9 @@ struct WarningResponse {
     warning: Option<String>,
 }
 
-/// Prints the broker's warning that a search cannot match, if its answer has one.
-pub(super) fn warn(answer: &[u8]) -> Result<(), ToolError> {
-    if let Some(warning) = read::<WarningResponse>(answer)?.warning {
+/// Prints the broker's warning that a query cannot match, if the response has one.
+pub(super) fn warn(response: &[u8]) -> Result<(), ToolError> {
+    if let Some(warning) = decode::<WarningResponse>(response)?.warning {
         eprintln!("warning: {warning}");
     }
     Ok(())
@@ -95,25 +95,25 @@ pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
     print(args, &args.condition).await
 }
 
-/// Prints the rows that meet this condition, as the other arguments say.
+/// Runs the scan with `condition` in place of `--where`, and prints the result.
 pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolError> {
     let http = HttpClient::new(&args.cluster)?;
     let mut stdout = BufWriter::new(std::io::stdout().lock());
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
-        let answer = http.ask(args.page(condition, left, after.as_deref())).await?;
-        warn(&answer.body)?;
+        let response = http.send(args.page_request(condition, left, after.as_deref())).await?;
+        warn(&response.body)?;
         if args.explain {
-            let said: ExplainResponse = read(&answer.body)?;
-            let said = writeln!(stdout, "{}", said.explain).and_then(|()| stdout.flush());
-            return said.map_err(ToolError::from_output);
+            let plan: ExplainResponse = decode(&response.body)?;
+            let plan = writeln!(stdout, "{}", plan.explain).and_then(|()| stdout.flush());
+            return plan.map_err(ToolError::from_output);
         }
         if args.count {
-            let counted: CountResponse = read(&answer.body)?;
+            let counted: CountResponse = decode(&response.body)?;
             writeln!(stdout, "{}", counted.count).map_err(ToolError::from_output)?;
             break;
         }
-        let page: Page<'_> = read(&answer.body)?;
+        let page: Page<'_> = decode(&response.body)?;
         for row in &page.rows {
             args.print(row, &mut stdout)?;
         }
@@ -127,9 +127,9 @@ pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolEr
 }
 
 impl ScanArgs {
-    fn page(&self, condition: &str, left: u64, after: Option<&str>) -> HttpRequest {
-        let most = if self.count { u32::MAX.into() } else { 1_000 };
-        let mut words = vec![format!("limit={}", left.min(most))];
+    fn page_request(&self, condition: &str, left: u64, after: Option<&str>) -> HttpRequest {
+        let page_size = if self.count { u32::MAX.into() } else { 1_000 };
+        let mut params = vec![format!("limit={}", left.min(page_size))];
         let given = [
             ("prefix", self.prefix.as_str()),
             ("where", condition),
@@ -137,36 +137,41 @@ impl ScanArgs {
             ("after", after.unwrap_or_default()),
         ];
         let given = given.into_iter().filter(|(_, value)| !value.is_empty());
-        words.extend(given.map(|(name, value)| format!("{name}={}", escaped(value))));
-        words.extend(self.reading.word());
-        let said = [("scan", self.scan), ("count", self.count), ("explain", self.explain)];
-        words.extend(
-            said.into_iter()
-                .filter(|(_, said)| *said)
+        params.extend(given.map(|(name, value)| format!("{name}={}", url_encode(value))));
+        params.extend(self.reading.query_param());
+        let flags = [("scan", self.scan), ("count", self.count), ("explain", self.explain)];
+        params.extend(
+            flags
+                .into_iter()
+                .filter(|(_, flags)| *flags)
                 .map(|(name, _)| name.to_owned()),
         );
-        HttpRequest::get(format!("{}?{}", http_client::table(&self.table.table), words.join("&")))
+        HttpRequest::get(format!(
+            "{}?{}",
+            http_client::table_path(&self.table.table),
+            params.join("&")
+        ))
     }
 
     fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {
         let printed = match self.output {
             RowFormat::Json => writeln!(out, "{}", one_line(row.get())),
             RowFormat::Text => {
-                let row: JsonRow<'_> = read(row.get().as_bytes())?;
-                writeln!(out, "{}\t{}", shown(row.key_text()), one_line(row.value_text()))
+                let row: JsonRow<'_> = decode(row.get().as_bytes())?;
+                writeln!(out, "{}\t{}", escape_key(row.key_text()), one_line(row.value_text()))
             }
         };
         printed.map_err(ToolError::from_output)
     }
 }
 
-/// JSON as one line: ends of lines stand between its parts alone, never in a text.
+/// Line breaks in JSON occur only between tokens, so replacing them is safe.
 fn one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }
 
-/// A key as it is, but for what would break its line.
-fn shown(key: &str) -> String {
+/// Escapes backslashes and control characters, so that a key stays on one line.
+fn escape_key(key: &str) -> String {
     let shown = |letter: char| match letter {
         '\\' => "\\\\".to_owned(),
         letter if letter.is_control() => letter.escape_default().to_string(),
@@ -175,7 +180,7 @@ fn shown(key: &str) -> String {
     key.chars().map(shown).collect()
 }
 
-pub(super) fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ToolError> {
+pub(super) fn decode<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ToolError> {
     serde_json::from_slice(json)
         .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
 }

@@ -17,17 +17,17 @@ use storage::record_batch::Record;
 
 use super::TableArgs;
 use super::row_rules::RowRules;
-use super::transfer::MANY;
+use super::transfer::PROGRESS_THRESHOLD;
 use super::transfer::log::Log;
 use crate::cluster_args::{ClusterArgs, unknown_topic};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, counted};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
 use crate::progress::Progress;
 use crate::record_json::Text;
 
 /// The reason for a record without a key. The broker counts keys, so its statistics do not include these records.
 const MISSING_KEY: &str = "missing_key";
-/// Characters of a key in the text output.
+/// Longer keys are truncated in the text output.
 const MAX_KEY_CHARS: usize = 60;
 
 #[derive(Debug, Args)]
@@ -45,13 +45,13 @@ pub(super) struct SkippedArgs {
 
 #[derive(Debug, Default, Serialize)]
 struct SkippedReport {
-    /// The first ones by partition and offset.
+    /// The first `--limit` records, ordered by partition and offset.
     records: Vec<SkippedRecord>,
     /// Keys by reason, as in `weir kv stats`.
     skipped: BTreeMap<String, u64>,
     /// Records that have no key.
     without_key: u64,
-    /// By reason.
+    /// The suggested fix for each reason.
     fixes: BTreeMap<String, String>,
 }
 
@@ -74,11 +74,11 @@ pub(super) async fn run(args: &SkippedArgs) -> Result<(), ToolError> {
     let report = SkippedReport::of(&mut found, args.limit, rules.layout.partitioner)?;
     args.output.show(&report)?;
     match (report.records.len() as u64, found.count()) {
-        (_, 0) => args.output.tell(&format!("{name} has no skipped records")),
+        (_, 0) => args.output.note(&format!("{name} has no skipped records")),
         (listed, all) if listed < all => {
-            let records = counted(all, "record");
+            let records = plural(all, "record");
             args.output
-                .tell(&format!("listed {listed} of {records}; raise --limit for more"));
+                .note(&format!("listed {listed} of {records}; raise --limit for more"));
         }
         _ => {}
     }
@@ -94,14 +94,14 @@ async fn scan(cluster: &Arc<Cluster>, log: &Log, rules: &RowRules) -> Result<Row
         .zip(spans)
         .map(|(index, (next, end))| ((log.topic.name.clone(), index), Position { next, end: Some(end) }));
     let mut consumer = Consumer::start(cluster.clone(), positions.collect(), FetchOptions::default());
-    let progress = Progress::records(Some(total), total >= MANY);
+    let progress = Progress::records(Some(total), total >= PROGRESS_THRESHOLD);
     let mut spool = Spool::new(&std::env::temp_dir(), 0)?;
     let (mut records, mut bytes, mut has_skipped, mut id) = (0, 0, false, Vec::new());
     while let Some(chunk) = consumer.next().await? {
         let partition = chunk.partition.1;
         for (record, _) in &chunk.decoded.records {
             bytes += record.value.as_ref().map_or(0, |value| value.len() as u64);
-            identify(partition, record, &mut id);
+            dedup_key(partition, record, &mut id);
             match SkippedRecord::of(partition, record, rules) {
                 Some(skipped) => {
                     let value = serde_json::to_vec(&skipped).map_err(ToolError::failed)?;
@@ -124,8 +124,8 @@ async fn scan(cluster: &Arc<Cluster>, log: &Log, rules: &RowRules) -> Result<Row
     Ok(spool.finish()?)
 }
 
-/// Sets `id` to bytes that two records share if the later one replaces the earlier: same partition and same key.
-fn identify(partition: i32, record: &Record, id: &mut Vec<u8>) {
+/// Sets `id` to the record's deduplication key: its partition and key, or its partition and offset if it has no key.
+fn dedup_key(partition: i32, record: &Record, id: &mut Vec<u8>) {
     id.clear();
     id.extend(partition.to_le_bytes());
     id.push(u8::from(record.key.is_some()));
@@ -141,7 +141,7 @@ impl SkippedRecord {
         let value = record.value.as_deref()?;
         let (key, reason, cause) = match &record.key {
             Some(key) => {
-                let (reason, cause) = rules.problem(partition, key, value)?;
+                let (reason, cause) = rules.skip_reason(partition, key, value)?;
                 let shown = rules.layout.keys.shown(key.clone());
                 (Some(Text::of(&shown)), reason.name(), cause)
             }
@@ -201,14 +201,14 @@ impl Report for SkippedReport {
         Table::of(&self.records)
             .column(">partition", |it| Cell::plain(it.partition))
             .column(">offset", |it| Cell::plain(it.offset))
-            .column("key", |it| Cell::some(it.key_text()))
+            .column("key", |it| Cell::or_dash(it.key_text()))
             .column("reason", |it| Cell::bad(&it.reason))
             .column("cause", |it| Cell::plain(&it.cause))
             .draw(page);
         for (reason, fix) in &self.fixes {
             let count = match self.skipped.get(reason) {
-                Some(keys) => counted(*keys, "key"),
-                None => counted(self.without_key, "record") + ", which `weir kv stats` does not count",
+                Some(keys) => plural(*keys, "key"),
+                None => plural(self.without_key, "record") + ", which `weir kv stats` does not count",
             };
             page.heading(&format!("{reason}: {count}"));
             page.line(Cell::plain(format!("  {fix}")));

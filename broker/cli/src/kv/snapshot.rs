@@ -1,6 +1,6 @@
-//! `weir kv snapshot`: exports to Parquet that are named by their table and time.
+//! `weir kv snapshot`: Parquet exports, named by table and time.
 //!
-//! Invariant: an old snapshot is deleted only after a new one is whole and durable, and lacks no rows.
+//! Invariant: an old snapshot is deleted only after a new one is fully written, durable, and missing no rows.
 
 use std::io::Write;
 use std::num::NonZeroUsize;
@@ -16,15 +16,14 @@ use tokio::time::MissedTickBehavior;
 use super::export::{self, TableCopy};
 use super::transfer::log::Log;
 use super::transfer::target::Target;
-use super::transfer::{self, cannot};
+use super::transfer::{self, file_error};
 use super::{TableArgs, row};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
 use crate::signals;
 
-/// The longest time between two.
-const LONGEST: Duration = Duration::from_secs(366 * 86_400);
+const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotArgs {
@@ -34,7 +33,7 @@ pub(super) struct SnapshotArgs {
     #[arg(value_name = "LOCATION", value_hint = ValueHint::DirPath)]
     place: String,
     /// Take a snapshot at this interval until stopped: seconds, or 30m, 1h, 1d
-    #[arg(long, value_name = "TIME", value_parser = period)]
+    #[arg(long, value_name = "TIME", value_parser = parse_interval)]
     every: Option<Duration>,
     /// Keep only the table's newest N snapshots [default: keep all]
     #[arg(long, value_name = "N")]
@@ -49,16 +48,17 @@ pub(super) struct SnapshotArgs {
 pub(super) async fn run(args: &SnapshotArgs) -> Result<(), ToolError> {
     tokio::select! {
         biased;
-        () = signals::stopped() => match args.every {
+        () = signals::shutdown_signal() => match args.every {
             Some(_) => Ok(()),
             None => Err(ToolError::Failed("interrupted".to_owned())),
         },
-        ended = on_schedule(args) => ended,
+        ended = run_schedule(args) => ended,
     }
 }
 
-/// A first one that fails ends it, for then something was said wrongly. After that, what fails is told and tried again in its time.
-async fn on_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
+/// A failure of the first snapshot is fatal, because it points to a wrong argument. Later failures are printed, and
+/// retried at the next interval.
+async fn run_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
     let once = async || {
         let log = write(
             &args.cluster,
@@ -68,20 +68,20 @@ async fn on_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
             args.allow_skipped,
         )
         .await?;
-        // A schedule goes on, with a warning each time.
+        // With `--every`, an incomplete snapshot is only a warning.
         export::check_complete(&log, args.allow_skipped || args.every.is_some())
     };
     let Some(every) = args.every else {
         return once().await;
     };
-    let mut times = tokio::time::interval(every);
-    times.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    times.tick().await;
+    let mut ticks = tokio::time::interval(every);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks.tick().await;
     once().await?;
     loop {
-        times.tick().await;
+        ticks.tick().await;
         if let Err(ToolError::Failed(problem) | ToolError::Usage(problem)) = once().await {
-            // Nobody may be reading.
+            // Ignore errors: stderr may be closed.
             let _ = writeln!(
                 std::io::stderr(),
                 "weir: {problem}\n  retrying within {} s",
@@ -91,7 +91,7 @@ async fn on_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
     }
 }
 
-/// Takes one, prints its name, and deletes those that are too many then.
+/// Takes a snapshot, prints its name, and deletes all but the newest `keep`.
 pub(crate) async fn take(
     cluster: &ClusterArgs,
     table: &str,
@@ -108,20 +108,20 @@ async fn write(
     keep: Option<NonZeroUsize>,
     allow_skipped: bool,
 ) -> Result<Log, ToolError> {
-    let place = transfer::place(folder)?;
-    let log = export::table(&cluster.connect().await?, table).await?;
-    if let Some(path) = &place.local {
-        make_folder(path).map_err(|problem| cannot("create the directory", &place, problem))?;
+    let location = transfer::parse_location(folder)?;
+    let log = export::open_table(&cluster.connect().await?, table).await?;
+    if let Some(path) = &location.local {
+        create_dir_durably(path).map_err(|problem| file_error("create the directory", &location, problem))?;
     }
-    let room = place.local.clone().filter(|_| std::env::var_os("TMPDIR").is_none());
-    let taken = TableCopy::of(&log, cluster, &room.unwrap_or_else(std::env::temp_dir)).await?;
+    let spool_dir = location.local.clone().filter(|_| std::env::var_os("TMPDIR").is_none());
+    let copy = TableCopy::read_raw(&log, cluster, &spool_dir.unwrap_or_else(std::env::temp_dir)).await?;
     let snapshot = Snapshot {
-        taken_ms: taken.origin.taken_ms,
+        taken_ms: copy.origin.taken_ms,
         table: table.to_owned(),
     };
-    let file = file_of(folder, &snapshot)?;
-    let exported = taken.write(&log, Format::Parquet, Target::open(&file).await?).await?;
-    // It is done, whether anybody reads of it or not.
+    let file = file_location(folder, &snapshot)?;
+    let exported = copy.write(&log, Format::Parquet, Target::open(&file).await?).await?;
+    // The snapshot is saved, even if the output is closed.
     let _ = writeln!(std::io::stdout(), "{file}");
     let _ = writeln!(std::io::stderr(), "saved {exported}");
     if let Some(keep) = keep {
@@ -129,19 +129,19 @@ async fn write(
             warn("this snapshot is incomplete, so older ones are not deleted; --allow-skipped deletes them");
             return Ok(log);
         }
-        for old in snapshot.replaces(all(&place).await?, keep.get()) {
-            let deleted = place.store.delete(&place.below(&old.name())).await;
-            deleted.map_err(|problem| cannot("delete the old snapshot", old.name(), objects::describe(&problem)))?;
+        for old in snapshot.replaces(list(&location).await?, keep.get()) {
+            let deleted = location.store.delete(&location.below(&old.name())).await;
+            deleted
+                .map_err(|problem| file_error("delete the old snapshot", old.name(), objects::describe(&problem)))?;
         }
     }
     Ok(log)
 }
 
-/// Those in a folder.
-pub(super) async fn all(folder: &Location) -> Result<Vec<Snapshot>, ToolError> {
+pub(super) async fn list(folder: &Location) -> Result<Vec<Snapshot>, ToolError> {
     let listed = folder.store.list_with_delimiter(Some(&folder.path)).await;
     let objects = listed
-        .map_err(|problem| cannot("list", folder, objects::describe(&problem)))?
+        .map_err(|problem| file_error("list", folder, objects::describe(&problem)))?
         .objects;
     Ok(objects
         .iter()
@@ -149,23 +149,23 @@ pub(super) async fn all(folder: &Location) -> Result<Vec<Snapshot>, ToolError> {
         .collect())
 }
 
-pub(super) fn file_of(folder: &str, snapshot: &Snapshot) -> Result<Location, ToolError> {
-    transfer::place(&format!("{}/{}", folder.trim_end_matches('/'), snapshot.name()))
+pub(super) fn file_location(folder: &str, snapshot: &Snapshot) -> Result<Location, ToolError> {
+    transfer::parse_location(&format!("{}/{}", folder.trim_end_matches('/'), snapshot.name()))
 }
 
-/// Each new folder's name is synced in the one above it.
-fn make_folder(path: &std::path::Path) -> std::io::Result<()> {
+/// Creates a directory and its ancestors, and syncs the parent of each new one.
+fn create_dir_durably(path: &std::path::Path) -> std::io::Result<()> {
     let new = path.ancestors().take_while(|folder| !folder.exists()).count();
     std::fs::create_dir_all(path)?;
     path.ancestors()
         .skip(1)
         .take(new)
-        .try_for_each(|above| std::fs::File::open(above)?.sync_all())
+        .try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
 }
 
-pub(crate) fn period(text: &str) -> Result<Duration, String> {
-    let period = Duration::from_secs(row::seconds(text)?);
-    match period.is_zero() || period > LONGEST {
+pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
+    let period = Duration::from_secs(row::parse_seconds(text)?);
+    match period.is_zero() || period > MAX_INTERVAL {
         true => Err("expected a duration between one second and one year".to_owned()),
         false => Ok(period),
     }

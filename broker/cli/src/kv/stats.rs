@@ -13,10 +13,8 @@ use crate::error::ToolError;
 use crate::http_client::{self, HttpClient, HttpRequest};
 use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
-/// So long it is waited for an index that is built.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Between two questions.
-const PAUSE: Duration = Duration::from_millis(50);
+const INDEX_BUILD_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 pub(super) struct StatsArgs {
@@ -28,7 +26,7 @@ pub(super) struct StatsArgs {
     output: OutputArgs,
 }
 
-/// As the HTTP API says it.
+/// The HTTP API's response to `?stats`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Stats {
     #[serde(skip)]
@@ -36,22 +34,22 @@ pub(crate) struct Stats {
     pub(crate) rows: u64,
     values: String,
     indexes: Vec<String>,
-    /// Of its log.
+    /// The size of the log on disk.
     #[serde(default)]
     bytes: u64,
-    /// Of its keys and indexes.
+    /// Bytes of memory used by keys and indexes.
     #[serde(default)]
     memory: u64,
-    /// Keys whose latest record is no row.
+    /// Keys whose latest record is not a valid row.
     #[serde(default)]
     pub(super) invalid: u64,
-    /// The same by reason.
+    /// `invalid`, broken down by reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     skipped: BTreeMap<String, u64>,
-    /// Indexes that do not have all rows yet, with the part that they have in percent.
+    /// Indexes that are being built, with their progress in percent.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     building: BTreeMap<String, u8>,
-    /// How the unique ones stand.
+    /// The state of each unique index.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     unique: BTreeMap<String, String>,
 }
@@ -108,29 +106,29 @@ impl Stats {
         counts
     }
 
-    pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let asked = HttpRequest::get(format!("{}?stats", http_client::table(table)));
-        let answer = HttpClient::new(cluster)?.ask(asked).await?;
-        let stats: Stats = serde_json::from_slice(&answer.body).map_err(ToolError::undecodable)?;
+    pub(crate) async fn fetch(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
+        let request = HttpRequest::get(format!("{}?stats", http_client::table_path(table)));
+        let response = HttpClient::new(cluster)?.send(request).await?;
+        let stats: Stats = serde_json::from_slice(&response.body).map_err(ToolError::undecodable)?;
         let table = table.to_owned();
         Ok(Stats { table, ..stats })
     }
 }
 
 pub(super) async fn run(args: &StatsArgs) -> Result<(), ToolError> {
-    args.output.show(&Stats::ask(&args.table.table, &args.cluster).await?)
+    args.output.show(&Stats::fetch(&args.table.table, &args.cluster).await?)
 }
 
-/// How a unique index stands, as soon as it is more than being built, or when that takes long.
-pub(super) async fn unique_state(table: &str, index: &str, cluster: &ClusterArgs) -> Result<String, ToolError> {
-    let begun = Instant::now();
+/// Waits until a unique index is no longer building, or until the timeout, and returns its state.
+pub(super) async fn await_unique_index(table: &str, index: &str, cluster: &ClusterArgs) -> Result<String, ToolError> {
+    let started = Instant::now();
     loop {
-        let state = Stats::ask(table, cluster).await?.unique.remove(index);
-        // The broker hears of it in a moment.
+        let state = Stats::fetch(table, cluster).await?.unique.remove(index);
+        // The broker may not have applied the config change yet.
         let state = state.unwrap_or_else(|| "building".to_owned());
-        if !state.starts_with("building") || begun.elapsed() > PATIENCE {
+        if !state.starts_with("building") || started.elapsed() > INDEX_BUILD_TIMEOUT {
             return Ok(state);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,4 +1,4 @@
-//! `weir kv watch`: changes as they are written.
+//! `weir kv watch`: streams a table's changes.
 
 use std::io::Write;
 use std::time::Duration;
@@ -10,10 +10,9 @@ use serde_json::json;
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, LineStream, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, LineStream, url_encode};
 
-/// The pause before a watch that has ended is resumed.
-const RESUME_AFTER: Duration = Duration::from_millis(200);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
@@ -41,38 +40,38 @@ pub(super) struct WatchArgs {
 pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     let mut path = format!(
         "{}?watch&prefix={}",
-        http_client::table(&args.table.table),
-        escaped(&args.prefix)
+        http_client::table_path(&args.table.table),
+        url_encode(&args.prefix)
     );
     if args.current {
         path += "&current";
     }
-    path.extend(args.from.iter().map(|from| format!("&from={}", escaped(from))));
-    path.extend(args.group.iter().map(|group| format!("&group={}", escaped(group))));
+    path.extend(args.from.iter().map(|from| format!("&from={}", url_encode(from))));
+    path.extend(args.group.iter().map(|group| format!("&group={}", url_encode(group))));
     let http = HttpClient::new(&args.cluster)?;
-    let mut events = http.listen(HttpRequest::get(path.clone())).await?;
+    let mut events = http.stream(HttpRequest::get(path.clone())).await?;
     let (mut left, mut id) = (args.limit.unwrap_or(u64::MAX), String::new());
     loop {
         print(args, &http, events, &mut left, &mut id).await?;
         if left == 0 {
             break;
         }
-        // A watch also ends if a replica moves, or if another broker fails that serves some of its partitions.
-        tokio::time::sleep(RESUME_AFTER).await;
+        // The stream also ends if a replica moves, or if another broker that serves some of the partitions fails.
+        tokio::time::sleep(RECONNECT_DELAY).await;
         if id.is_empty() {
-            events = http.listen(HttpRequest::get(path.clone())).await?;
+            events = http.stream(HttpRequest::get(path.clone())).await?;
             continue;
         }
-        let resumed = http.listen(HttpRequest::get(format!("{path}&from={id}"))).await;
+        let resumed = http.stream(HttpRequest::get(format!("{path}&from={id}"))).await;
         events = resumed.inspect_err(|_| eprintln!("the broker closed the watch; to resume: --from {id}"))?;
     }
     if args.group.is_none() {
         eprintln!("to resume: --from {id}");
     }
-    confirm(args, &http, &id).await
+    commit_position(args, &http, &id).await
 }
 
-/// Prints events until none is `left` or the stream ends. `id` is that of the last complete one.
+/// Prints events until `left` reaches 0 or the stream ends. Sets `id` to the id of the last complete event.
 async fn print(
     args: &WatchArgs,
     http: &HttpClient,
@@ -80,14 +79,14 @@ async fn print(
     left: &mut u64,
     id: &mut String,
 ) -> Result<(), ToolError> {
-    let (mut event, mut next_id, mut ended) = (String::new(), String::new(), 0_u64);
+    let (mut event, mut next_id, mut event_count) = (String::new(), String::new(), 0_u64);
     while *left > 0
         && let Ok(Some(line)) = events.next_line().await
     {
         if let Some(name) = line.strip_prefix("event: ") {
             event = name.to_owned();
-        } else if let Some(place) = line.strip_prefix("id: ") {
-            next_id = place.to_owned();
+        } else if let Some(value) = line.strip_prefix("id: ") {
+            next_id = value.to_owned();
         } else if let Some(data) = line.strip_prefix("data: ") {
             let mut stdout = std::io::stdout().lock();
             writeln!(stdout, "{event}\t{data}")
@@ -97,26 +96,26 @@ async fn print(
             *left -= 1;
         } else if line.is_empty() {
             id.clone_from(&next_id);
-            ended += 1;
-            // The first event only says where the watch begins. Those that come together are confirmed together.
-            if ended > 1 && events.is_drained() {
-                confirm(args, http, id).await?;
+            event_count += 1;
+            // The first event only carries the start position. Commit once for events that arrive together.
+            if event_count > 1 && events.is_drained() {
+                commit_position(args, http, id).await?;
             }
         }
     }
     Ok(())
 }
 
-/// Has the group, if there is one, go on behind the event with this id.
-async fn confirm(args: &WatchArgs, http: &HttpClient, id: &str) -> Result<(), ToolError> {
+/// With `--group`, commits `id` as the position to resume after.
+async fn commit_position(args: &WatchArgs, http: &HttpClient, id: &str) -> Result<(), ToolError> {
     let Some(group) = args.group.as_ref().filter(|_| !id.is_empty()) else {
         return Ok(());
     };
-    let asked = HttpRequest {
+    let request = HttpRequest {
         method: Method::POST,
-        path: http_client::table(&args.table.table),
+        path: http_client::table_path(&args.table.table),
         body: json!({ "group": group, "confirm": id }).to_string().into(),
         ..HttpRequest::default()
     };
-    http.ask(asked).await.map(drop)
+    http.send(request).await.map(drop)
 }

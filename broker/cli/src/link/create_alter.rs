@@ -7,7 +7,7 @@ use client::admin::ConfigChange;
 use link::definition::{self, is_of_security};
 
 use super::report::LinkConfig;
-use super::{NamedLinkArgs, delete, fresh, settings_of};
+use super::{NamedLinkArgs, delete, fresh_status, setting_names};
 use crate::cluster_args::address;
 use crate::command_config::read_properties;
 use crate::error::ToolError;
@@ -59,7 +59,7 @@ struct SettingsArgs {
 }
 
 impl SettingsArgs {
-    /// What they change of a link that has settings of these names.
+    /// Converts the options to config changes. `present` names the link's existing settings.
     fn changes(&self, present: &[String]) -> Result<Vec<ConfigChange>, ToolError> {
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         let bootstrap: Vec<_> = self.bootstrap.iter().map(HostPort::to_string).collect();
@@ -78,18 +78,18 @@ impl SettingsArgs {
         }));
         if let Some(file) = &self.source_config {
             let properties = read_properties(file)?;
-            let of_security = properties.iter().filter(|(name, _)| is_of_security(name));
-            changes.extend(of_security.map(|(name, value)| ConfigChange::Set(name.to_owned(), value.to_owned())));
-            let gone = present
+            let security = properties.iter().filter(|(name, _)| is_of_security(name));
+            changes.extend(security.map(|(name, value)| ConfigChange::Set(name.to_owned(), value.to_owned())));
+            let removed = present
                 .iter()
                 .filter(|name| is_of_security(name) && properties.exact(name).is_none());
-            changes.extend(gone.cloned().map(ConfigChange::Unset));
+            changes.extend(removed.cloned().map(ConfigChange::Unset));
         }
         Ok(changes)
     }
 }
 
-/// One whose source cannot be reached is taken back.
+/// Creates a link, and deletes it again if its source is unreachable.
 pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Result<(), ToolError> {
     let (name, changes) = (&named.name, settings.changes(&[])?);
     let cluster = named.common.cluster.connect().await?;
@@ -99,7 +99,7 @@ pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Resul
         )));
     }
     cluster.alter_configs(&link::resource(name), &changes, false).await?;
-    let status = fresh(&cluster, name, cluster.timeout()).await?;
+    let status = fresh_status(&cluster, name, cluster.timeout()).await?;
     if let Some(failure) = &status.failure
         && delete(&cluster, name).await.is_ok()
     {
@@ -112,19 +112,19 @@ pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Resul
 
 pub(super) async fn alter(AlterArgs { settings, named }: &AlterArgs) -> Result<(), ToolError> {
     let (name, cluster) = (&named.name, named.connect().await?);
-    let changes = settings.changes(&settings_of(&cluster, name).await?)?;
+    let changes = settings.changes(&setting_names(&cluster, name).await?)?;
     if changes.is_empty() {
         return Err(ToolError::usage(
             "nothing to change: pass an option such as --max-rate 50MB",
         ));
     }
-    if LinkConfig::of(&cluster, name).await?.promoted {
+    if LinkConfig::fetch(&cluster, name).await?.promoted {
         return Err(ToolError::Failed(format!(
             "link {name} is promoted and no longer mirrors anything: create a new link"
         )));
     }
     cluster.alter_configs(&link::resource(name), &changes, false).await?;
     named
-        .show(&cluster, fresh(&cluster, name, cluster.timeout()).await?)
+        .show(&cluster, fresh_status(&cluster, name, cluster.timeout()).await?)
         .await
 }

@@ -19,12 +19,11 @@ use create_alter::{AlterArgs, CreateArgs};
 use promote::PromoteArgs;
 use report::{LinkConfig, StatusReport};
 
-/// Between two questions to the brokers.
-const PAUSE: Duration = Duration::from_millis(100);
-/// So long the controller's next look is waited for; then its last one is shown.
-const FRESH_WITHIN: Duration = Duration::from_secs(5);
-/// So many notes of access rules are removed by one request.
-const NOTES_AT_ONCE: usize = 1_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to wait for the controller's next check of a link, before showing the previous one.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// A link stores one setting per copied ACL, so deleting it can take several requests.
+const MAX_UNSETS_PER_REQUEST: usize = 1_000;
 
 /// Arguments of `weir link`.
 #[derive(Debug, Args)]
@@ -67,7 +66,6 @@ struct NamedLinkArgs {
     common: ClientArgs,
 }
 
-/// Runs `weir link …`.
 pub(super) async fn run(args: &LinkArgs) -> Result<(), ToolError> {
     match &args.command {
         LinkCommand::Create(args) => create_alter::create(args).await,
@@ -76,20 +74,20 @@ pub(super) async fn run(args: &LinkArgs) -> Result<(), ToolError> {
         LinkCommand::Status(named) => {
             let cluster = named.connect().await?;
             named
-                .show(&cluster, fresh(&cluster, &named.name, FRESH_WITHIN).await?)
+                .show(&cluster, fresh_status(&cluster, &named.name, STATUS_TIMEOUT).await?)
                 .await
         }
         LinkCommand::Promote(args) => promote::run(args).await,
         LinkCommand::Delete(named) => {
             delete(&*named.connect().await?, &named.name).await?;
-            named.common.output.tell(&format!("deleted link {}", named.name));
+            named.common.output.note(&format!("deleted link {}", named.name));
             Ok(())
         }
     }
 }
 
 impl NamedLinkArgs {
-    /// The cluster, if it has the link.
+    /// Connects, and fails if the link does not exist.
     async fn connect(&self) -> Result<std::sync::Arc<Cluster>, ToolError> {
         let cluster = self.common.cluster.connect().await?;
         let names = link::names(&cluster).await?;
@@ -103,7 +101,7 @@ impl NamedLinkArgs {
     }
 
     async fn show(&self, cluster: &Cluster, status: Status) -> Result<(), ToolError> {
-        let link = LinkConfig::of(cluster, &self.name).await?;
+        let link = LinkConfig::fetch(cluster, &self.name).await?;
         self.common.output.show(&StatusReport::new(link, status))
     }
 }
@@ -112,58 +110,58 @@ async fn list(common: &ClientArgs) -> Result<(), ToolError> {
     let cluster = common.cluster.connect().await?;
     let mut links = Vec::new();
     for name in link::names(&cluster).await? {
-        links.push(LinkConfig::of(&cluster, &name).await?);
+        links.push(LinkConfig::fetch(&cluster, &name).await?);
     }
     if links.is_empty() {
-        common.output.tell("no links");
+        common.output.note("no links");
     }
     common.output.show(&links)
 }
 
-/// Whether the controller has begun its look after a moment.
-fn is_after(status: &Status, moment: Duration) -> bool {
-    status.age_ms.is_some_and(|age| u128::from(age) < moment.as_millis())
+/// Whether the controller started its check less than `max_age` ago.
+fn is_fresh(status: &Status, max_age: Duration) -> bool {
+    status.age_ms.is_some_and(|age| u128::from(age) < max_age.as_millis())
 }
 
-/// How a link stands by a look that begins after this call, if that comes in time.
-async fn fresh(cluster: &Cluster, name: &str, within: Duration) -> Result<Status, ToolError> {
-    let began = Instant::now();
+/// Returns a link's status from a check that starts after this call, or the previous status after the timeout.
+async fn fresh_status(cluster: &Cluster, name: &str, timeout: Duration) -> Result<Status, ToolError> {
+    let started = Instant::now();
     loop {
-        let asked = began.elapsed();
+        let elapsed = started.elapsed();
         let mut status = Status::of(&link::reports(cluster, name).await?);
-        if is_after(&status, asked) {
+        if is_fresh(&status, elapsed) {
             return Ok(status);
         }
-        if asked >= within {
+        if elapsed >= timeout {
             (status.obstacles).push(
                 "the controller is slow to compare the clusters, so this status is from an earlier check".to_owned(),
             );
             return Ok(status);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The names of all that is set on a link.
-async fn settings_of(cluster: &Cluster, name: &str) -> Result<Vec<String>, ToolError> {
+async fn setting_names(cluster: &Cluster, name: &str) -> Result<Vec<String>, ToolError> {
     let controller = cluster.controller().await?;
     let entries = controller.configs(&link::resource(name), false).await?.into_iter();
     Ok(entries.filter(|it| !it.read_only).map(|it| it.name).collect())
 }
 
-/// The rules that it has made stay.
+/// Deletes a link. The ACLs that it copied remain.
 async fn delete(cluster: &Cluster, name: &str) -> Result<(), ToolError> {
-    let (resource, mut all) = (link::resource(name), settings_of(cluster, name).await?);
-    // The notes go first, and only those that one request has no room for: whether it may go at all is said at the last.
+    let (resource, mut all) = (link::resource(name), setting_names(cluster, name).await?);
+    // Earlier requests remove only the copied-ACL entries that do not fit in the last one, because only the last
+    // request validates the deletion.
     all.sort_by_key(|setting| !setting.starts_with(COPIED_RULE));
     let all: Vec<_> = all.into_iter().map(ConfigChange::Unset).collect();
-    if all.len() > NOTES_AT_ONCE && !LinkConfig::of(cluster, name).await?.promoted {
+    if all.len() > MAX_UNSETS_PER_REQUEST && !LinkConfig::fetch(cluster, name).await?.promoted {
         return Err(ToolError::Failed(format!(
             "promote the link first with `weir link promote {name}`"
         )));
     }
-    for some in all.rchunks(NOTES_AT_ONCE).rev() {
-        cluster.alter_configs(&resource, some, false).await?;
+    for chunk in all.rchunks(MAX_UNSETS_PER_REQUEST).rev() {
+        cluster.alter_configs(&resource, chunk, false).await?;
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `weir link promote`. Before its one change of the link it can be interrupted; after that the brokers finish by themselves.
+//! `weir link promote`. It makes a single config change: interrupting before that changes nothing, and after it the
+//! brokers finish on their own.
 
 use std::time::{Duration, Instant};
 
@@ -9,12 +10,11 @@ use link::Status;
 use link::definition::PROMOTED;
 
 use super::report::LinkConfig;
-use super::{FRESH_WITHIN, NamedLinkArgs, PAUSE, fresh, is_after};
+use super::{NamedLinkArgs, POLL_INTERVAL, STATUS_TIMEOUT, fresh_status, is_fresh};
 use crate::confirm::confirm;
 use crate::error::ToolError;
 
-/// What is waited for is told no more often.
-const TOLD_EACH: Duration = Duration::from_secs(2);
+const MIN_PRINT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Arguments of `weir link promote`.
 #[derive(Debug, Args)]
@@ -35,52 +35,52 @@ pub(super) struct PromoteArgs {
 
 pub(super) async fn run(args: &PromoteArgs) -> Result<(), ToolError> {
     let (name, cluster) = (&args.named.name, args.named.connect().await?);
-    if !LinkConfig::of(&cluster, name).await?.promoted {
+    if !LinkConfig::fetch(&cluster, name).await?.promoted {
         if args.force {
-            let obstacles = fresh(&cluster, name, FRESH_WITHIN).await?.obstacles;
-            obstacles.iter().for_each(|it| args.named.common.output.tell(it));
+            let obstacles = fresh_status(&cluster, name, STATUS_TIMEOUT).await?.obstacles;
+            obstacles.iter().for_each(|it| args.named.common.output.note(it));
             confirm(
                 args.yes,
                 &format!("Promote {name} now, without the data that has not been mirrored?"),
             )?;
         } else {
-            until_safe(&cluster, args).await?;
+            wait_until_safe(&cluster, args).await?;
         }
         let promoted = ConfigChange::Set(PROMOTED.to_owned(), true.to_string());
         cluster.alter_configs(&link::resource(name), &[promoted], false).await?;
     }
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let asked = began.elapsed();
+        let elapsed = started.elapsed();
         let status = Status::of(&link::reports(&cluster, name).await?);
-        if is_after(&status, asked) && status.is_released {
+        if is_fresh(&status, elapsed) && status.is_released {
             return args.named.show(&cluster, status).await;
         }
-        if asked >= cluster.timeout() {
+        if elapsed >= cluster.timeout() {
             args.named.show(&cluster, status).await?;
             let problem = "the link is promoted, but not all topics are writable yet: they will be when their partitions have leaders";
             return Err(ToolError::Failed(format!("{problem}\n  see `weir cluster health`")));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn until_safe(cluster: &Cluster, args: &PromoteArgs) -> Result<(), ToolError> {
-    let (began, mut told, mut told_at) = (Instant::now(), String::new(), Duration::ZERO);
+async fn wait_until_safe(cluster: &Cluster, args: &PromoteArgs) -> Result<(), ToolError> {
+    let (started, mut printed, mut printed_at) = (Instant::now(), String::new(), Duration::ZERO);
     loop {
-        let status = fresh(cluster, &args.named.name, cluster.timeout()).await?;
+        let status = fresh_status(cluster, &args.named.name, cluster.timeout()).await?;
         if status.obstacles.is_empty() {
             return Ok(());
         }
         let obstacles = status.obstacles.join("\n  ");
-        if args.wait.is_some_and(|seconds| began.elapsed().as_secs() >= seconds) {
+        if args.wait.is_some_and(|seconds| started.elapsed().as_secs() >= seconds) {
             return Err(ToolError::Failed(format!(
                 "it is not safe to switch, and nothing was changed:\n  {obstacles}"
             )));
         }
-        if obstacles != told && (told.is_empty() || began.elapsed() >= told_at + TOLD_EACH) {
-            args.named.common.output.tell(&format!("waiting:\n  {obstacles}"));
-            (told, told_at) = (obstacles, began.elapsed());
+        if obstacles != printed && (printed.is_empty() || started.elapsed() >= printed_at + MIN_PRINT_INTERVAL) {
+            args.named.common.output.note(&format!("waiting:\n  {obstacles}"));
+            (printed, printed_at) = (obstacles, started.elapsed());
         }
     }
 }

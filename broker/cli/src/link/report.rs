@@ -1,4 +1,4 @@
-//! Links, as they are printed.
+//! Output of `weir link list` and `weir link status`.
 
 use client::Cluster;
 use link::{Status, definition};
@@ -14,17 +14,17 @@ pub(super) struct LinkConfig {
     source: String,
     topic_patterns: String,
     group_patterns: String,
-    /// Bytes a second.
+    /// In bytes per second.
     max_rate: Option<u64>,
     pub(super) promoted: bool,
 }
 
 impl LinkConfig {
-    /// As the controller has it, which knows of each change first.
-    pub(super) async fn of(cluster: &Cluster, name: &str) -> Result<Self, ToolError> {
+    /// Reads the configuration from the controller, which sees every change first.
+    pub(super) async fn fetch(cluster: &Cluster, name: &str) -> Result<Self, ToolError> {
         let resource = link::resource(name);
-        let ask = async || cluster.controller().await?.configs(&resource, false).await;
-        let entries = cluster.retry(client::Effect::None, ask).await?;
+        let describe = async || cluster.controller().await?.configs(&resource, false).await;
+        let entries = cluster.retry(client::Effect::None, describe).await?;
         let text = |name: &str| {
             let entry = entries.iter().find(|entry| entry.name == name);
             entry.and_then(|entry| entry.value.clone()).unwrap_or_default()
@@ -94,16 +94,16 @@ impl Report for StatusReport {
         if !link.promoted {
             let rate = link.max_rate.map(|rate| format!("{}/s", human_bytes(rate)));
             facts.extend([
-                ("max rate", Cell::some(rate)),
+                ("max rate", Cell::or_dash(rate)),
                 ("groups", Cell::plain(status.groups)),
                 ("ACLs", Cell::plain(status.rules)),
                 (
                     "last check",
-                    Cell::some(status.age_ms.map(|ms| format!("{} s ago", ms / 1000))),
+                    Cell::or_dash(status.age_ms.map(|ms| format!("{} s ago", ms / 1000))),
                 ),
             ]);
         }
-        page.facts(facts);
+        page.fields(facts);
         if !status.topics.is_empty() {
             page.heading(if link.promoted {
                 "Topics not yet writable"
@@ -113,7 +113,7 @@ impl Report for StatusReport {
             Table::of(&status.topics)
                 .column("topic", |it| Cell::strong(&it.name))
                 .column(">partitions", |it| Cell::plain(it.partitions))
-                .column(">lag", |it| Cell::some(it.lag))
+                .column(">lag", |it| Cell::or_dash(it.lag))
                 .column("problem", |it| {
                     it.problem.as_ref().map_or_else(|| Cell::plain(""), Cell::bad)
                 })

@@ -1,4 +1,4 @@
-//! `weir log …`: arguments of the commands that look after logs.
+//! Arguments of the `weir log` subcommands.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `weir log …`: logs of a broker that is not running, Weir's or Apache Kafka's.
+//! `weir log`: offline tools for the log files of Weir and Apache Kafka.
 
 mod args;
 mod convert;
@@ -19,14 +19,13 @@ mod tests;
 pub(super) use args::KeyArgs;
 pub use args::{ConvertArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
 pub use dump::DumpArgs;
-pub(super) use ownership::give_to_owner;
+pub(super) use ownership::fix_ownership;
 pub(super) use target::Target;
 
 use std::path::Path;
 
 use super::error::ToolError;
 
-/// Runs `weir log …`.
 pub(super) fn run_log(args: &LogArgs) -> Result<(), ToolError> {
     let done = match &args.command {
         LogCommand::Dump(args) => return dump::run_dump(args),

@@ -4,35 +4,35 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
-/// Of a filesystem, at the top of what is mounted.
-const NOT_OURS: &str = "lost+found";
+/// Belongs to the filesystem, so its owner is never changed.
+const LOST_AND_FOUND: &str = "lost+found";
 
-/// Gives what root has made in a directory, and below, to the directory's owner: the broker could not open it.
-pub(crate) fn give_to_owner(dir: &Path) -> io::Result<()> {
+/// Recursively changes root-owned files to the directory's owner, so that the broker can open them.
+pub(crate) fn fix_ownership(dir: &Path) -> io::Result<()> {
     let owner = std::fs::metadata(dir)?;
-    match is_root_among_anothers(dir)? {
-        true => give(dir, owner.uid(), owner.gid()),
+    match is_root_in_user_dir(dir)? {
+        true => chown_recursive(dir, owner.uid(), owner.gid()),
         false => Ok(()),
     }
 }
 
-/// Whether this is root, and the directory another user's.
-pub(super) fn is_root_among_anothers(dir: &Path) -> io::Result<bool> {
+/// Whether this process runs as root and `dir` belongs to another user.
+pub(super) fn is_root_in_user_dir(dir: &Path) -> io::Result<bool> {
     Ok(rustix::process::geteuid().is_root() && std::fs::metadata(dir)?.uid() != 0)
 }
 
-fn give(dir: &Path, user: u32, group: u32) -> io::Result<()> {
+fn chown_recursive(dir: &Path, user: u32, group: u32) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
-        if entry.file_name() == NOT_OURS {
+        if entry.file_name() == LOST_AND_FOUND {
             continue;
         }
-        let (path, about) = (entry.path(), entry.metadata()?);
-        if about.uid() == 0 {
+        let (path, metadata) = (entry.path(), entry.metadata()?);
+        if metadata.uid() == 0 {
             lchown(&path, Some(user), Some(group))?;
         }
-        if about.is_dir() {
-            give(&path, user, group)?;
+        if metadata.is_dir() {
+            chown_recursive(&path, user, group)?;
         }
     }
     Ok(())

@@ -1,6 +1,7 @@
-//! `weir log repair --accept-loss`: gives up what lies above a damage, so that the partition serves again.
+//! `weir log repair --accept-loss`: truncates each corrupt log at the corruption, so that the partition can be served
+//! again.
 //!
-//! Order: the files are cut, and that synced, before the journal is told: a repair that was broken off is done again.
+//! Ordering: files are truncated and synced before the journal is updated, so an interrupted repair can be run again.
 
 use std::sync::Arc;
 
@@ -10,15 +11,15 @@ use storage::log::{LogError, LogFiles, Recovery, StopKind, still_damaged};
 use storage::ring::RingBatches;
 
 use super::RepairArgs;
-use super::ownership::give_to_owner;
+use super::ownership::fix_ownership;
 use super::rings::Rings;
 use super::target::Target;
 use super::tiered::{TieredRepair, remote_state};
-use super::verify::say;
+use super::verify::print_line;
 use node::{Clock, METADATA_TOPIC_ID, SystemClock, drop_corrupt_metadata};
 
 pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
-    // The command line asks for it; whoever builds the arguments otherwise must, too.
+    // Clap enforces this flag, but the arguments can also be built directly.
     if !args.accept_loss {
         return Err("repair requires --accept-loss".to_string());
     }
@@ -26,7 +27,7 @@ pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     let repaired = repair_all(&target);
     for dir in target.dirs() {
         let shown = dir.display();
-        give_to_owner(dir)
+        fix_ownership(dir)
             .map_err(|error| format!("cannot transfer the repaired files to the owner of {shown}: {error}"))?;
     }
     repaired
@@ -45,11 +46,11 @@ fn repair_all(target: &Target) -> Result<(), String> {
             "nothing was repaired, because {name} cannot be read: {why}. If the disk is lost, use `weir log replace-dir`"
         ));
     }
-    let had_damaged_ring = Rings::read(target, stopped.stop)?.repair(target)?;
+    let had_corrupt_ring = Rings::read(target, stopped.stop)?.repair(target)?;
     let rings = Rings::read(target, stopped.stop)?;
     let (journal, _) = Journal::open(target.disk.clone(), &target.data_dir).map_err(|error| error.to_string())?;
     let mut repaired = 0;
-    for partition in partitions.iter().filter(|it| !it.is_of_another_topic()) {
+    for partition in partitions.iter().filter(|it| !it.has_topic_id_mismatch()) {
         let Some(group) = partition.group() else {
             let dir = partition.files.dir.display();
             return Err(format!(
@@ -58,13 +59,13 @@ fn repair_all(target: &Target) -> Result<(), String> {
         };
         let state = journal.group(group).unwrap_or_default();
         let ring = rings.batches(group);
-        replay(&partition.files, &state, stopped.stop, &ring).map_err(|error| error.to_string())?;
+        replay_ring(&partition.files, &state, stopped.stop, &ring).map_err(|error| error.to_string())?;
         let Some(mut plan) = plan_repair(&partition.files, &state, &ring)? else {
             continue;
         };
         let members = state.checkpoint.as_ref().map_or(&[][..], |it| &it.membership[..]);
         if consensus::has_other_voters(members) {
-            return Err(shared(&partition.name));
+            return Err(replicated_error(&partition.name));
         }
         if let Some(remote) = remote_state(&state) {
             let tiered = TieredRepair {
@@ -76,7 +77,7 @@ fn repair_all(target: &Target) -> Result<(), String> {
                 is_table: partition.is_table,
             };
             if let Some(end) = tiered.run(remote)?.filter(|_| stopped.stop != StopKind::Clean) {
-                say(&in_doubt(&partition.name, end));
+                print_line(&offset_reuse_warning(&partition.name, end));
             }
             repaired += 1;
             continue;
@@ -85,20 +86,20 @@ fn repair_all(target: &Target) -> Result<(), String> {
             plan = plan_for_metadata(target, &partition.files, &state, plan)?;
         }
         repair(&partition.files, group, &journal, &plan)?;
-        say(&line(&partition.name, &plan, had_damaged_ring));
+        print_line(&repair_message(&partition.name, &plan, had_corrupt_ring));
         let is_end_certain = plan.is_end_certain || stopped.stop == StopKind::Clean;
         if !is_end_certain && group.topic_id != METADATA_TOPIC_ID {
-            say(&in_doubt(&partition.name, plan.end.offset));
+            print_line(&offset_reuse_warning(&partition.name, plan.end.offset));
         }
         repaired += 1;
     }
     if repaired > 0 && partitions.iter().any(|it| it.name.starts_with("__transaction_state-")) {
-        say(
+        print_line(
             "after the start, run `weir transaction find-hanging`: a transaction can hang if its state or all its local records were lost",
         );
     }
-    say(&match repaired {
-        0 if had_damaged_ring => "repaired the write-ahead ring".to_string(),
+    print_line(&match repaired {
+        0 if had_corrupt_ring => "repaired the write-ahead ring".to_string(),
         0 => "no corruption found".to_string(),
         1 => "repaired 1 partition".to_string(),
         _ => format!("repaired {repaired} partitions"),
@@ -126,7 +127,7 @@ fn plan_for_metadata(
         && let Some(snapshot) = drop_corrupt_metadata(&target.data_dir, files, group, plan.from.offset)
             .map_err(|error| error.to_string())?
     {
-        say(&format!(
+        print_line(&format!(
             "{}: {}; the snapshot at offset {snapshot} replaces that part, so no metadata is lost there",
             files.dir.display(),
             plan.reason
@@ -141,8 +142,8 @@ fn plan_for_metadata(
     Ok(plan)
 }
 
-/// Restores from the write-ahead ring what a start would: a torn tail whose batches the ring has is no damage.
-fn replay(files: &LogFiles, group: &GroupState, stop: StopKind, ring: &RingBatches) -> Result<(), LogError> {
+/// Replays the write-ahead ring as startup would. A torn tail is not corruption if the ring has its batches.
+fn replay_ring(files: &LogFiles, group: &GroupState, stop: StopKind, ring: &RingBatches) -> Result<(), LogError> {
     if ring.end_offset().is_none() || group.is_installing {
         return Ok(());
     }
@@ -167,8 +168,9 @@ pub(super) fn repair(files: &LogFiles, group: GroupId, journal: &Journal, plan: 
     journal.sync().map(|_| ()).map_err(|error| error.to_string())
 }
 
-/// Who gives up records that others have counted on would vote as if it still had them.
-fn shared(name: &str) -> String {
+/// A replicated partition is never truncated: the replica would vote as if it still had the records that it
+/// acknowledged.
+fn replicated_error(name: &str) -> String {
     format!(
         "{name} is corrupt on this node, but other nodes have replicas, so no records need to be discarded. Start the broker: it \
          rebuilds this replica from the others. If they have no leader, run `weir cluster recover` first; if this is the metadata \
@@ -176,13 +178,13 @@ fn shared(name: &str) -> String {
     )
 }
 
-pub(super) fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> String {
+pub(super) fn repair_message(name: &str, plan: &RepairPlan, had_corrupt_ring: bool) -> String {
     let (from, end, reason, lost_bytes) = (plan.from.offset, plan.end.offset, &plan.reason, plan.lost_bytes);
     if let Some(first) = plan.lost_before {
         return format!("{name}: {reason}; the log now begins at offset {first}");
     }
     let lost = match end - from {
-        0 if had_damaged_ring => "no records are lost except those in the write-ahead ring".to_string(),
+        0 if had_corrupt_ring => "no records are lost except those in the write-ahead ring".to_string(),
         0 => "no records are lost".to_string(),
         1 => format!("offset {from} is lost ({lost_bytes} bytes)"),
         _ => format!("offsets {from} to {} are lost ({lost_bytes} bytes)", end - 1),
@@ -193,8 +195,9 @@ pub(super) fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> Str
     format!("{name}: {reason}; {lost}, new records begin at offset {end}") + &String::from_iter(aborted)
 }
 
-/// The last records may be lost without a trace: their offsets are given again, and who has read them would skip the new ones.
-fn in_doubt(name: &str, end: i64) -> String {
+/// The last records may have been lost undetected. Their offsets are then reused, and a consumer that read them would
+/// skip the new records.
+fn offset_reuse_warning(name: &str, end: i64) -> String {
     let (topic, partition) = name.rsplit_once('-').unwrap_or((name, "0"));
     format!(
         "{name}: records written just before a crash may also have used offsets from {end} on. Check whether a group has committed an \

@@ -1,4 +1,4 @@
-//! `weir log replace-dir --accept-loss`: an empty directory takes the place of one of `log.dirs` whose disk is lost.
+//! `weir log replace-dir --accept-loss`: replaces a log directory whose disk is lost with an empty one.
 
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
@@ -7,9 +7,9 @@ use node::dirs::roster::{ROSTER, Roster};
 use storage::disk::{DirLock, RealDisk};
 
 use super::args::ReplaceDirArgs;
-use super::ownership::{give_to_owner, is_root_among_anothers};
+use super::ownership::{fix_ownership, is_root_in_user_dir};
 use super::target::MAX_DESCRIPTORS;
-use super::verify::say;
+use super::verify::print_line;
 
 pub(super) fn run_replace_dir(args: &ReplaceDirArgs) -> Result<(), String> {
     if !args.accept_loss {
@@ -25,16 +25,16 @@ pub(super) fn run_replace_dir(args: &ReplaceDirArgs) -> Result<(), String> {
     let roster = Roster::read(&disk, first).map_err(|error| error.to_string())?;
     let mut roster = roster.ok_or_else(|| format!("{ROSTER} is missing"))?;
     let replaced = roster.replace(&disk, first, &args.lost, new);
-    let unowned = |error| {
+    let chown_error = |error| {
         format!(
             "cannot transfer the new files to the owner of {}: {error}",
             first.display()
         )
     };
-    give_to_owner(first).map_err(unowned)?;
+    fix_ownership(first).map_err(chown_error)?;
     replaced.map_err(|error| error.to_string())?;
-    give_like(first, new).map_err(unowned)?;
-    say(&format!(
+    copy_ownership(first, new).map_err(chown_error)?;
+    print_line(&format!(
         "{} replaces the lost directory: list it in log.dirs and start the broker. Partitions with replicas on other nodes are rebuilt \
          from those",
         new.display()
@@ -42,11 +42,11 @@ pub(super) fn run_replace_dir(args: &ReplaceDirArgs) -> Result<(), String> {
     Ok(())
 }
 
-/// The broker has to be able to write there.
-fn give_like(first: &Path, new: &Path) -> std::io::Result<()> {
-    if is_root_among_anothers(first)? {
+/// Gives `new` the same owner as `first`, so that the broker can write to it.
+fn copy_ownership(first: &Path, new: &Path) -> std::io::Result<()> {
+    if is_root_in_user_dir(first)? {
         let owner = first.metadata()?;
         chown(new, Some(owner.uid()), Some(owner.gid()))?;
     }
-    give_to_owner(new)
+    fix_ownership(new)
 }

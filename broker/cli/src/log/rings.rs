@@ -1,4 +1,4 @@
-//! What `weir log verify` and `repair` make of the write-ahead rings that an unclean stop has left.
+//! Verifies and repairs the write-ahead rings left by an unclean shutdown.
 
 use node::{StoppedRing, read_rings};
 use storage::disk::is_lost;
@@ -7,31 +7,31 @@ use storage::log::StopKind;
 use storage::ring::RingBatches;
 
 use super::target::Target;
-use super::verify::say;
+use super::verify::print_line;
 
-/// The rings that the next start reads.
+/// The write-ahead rings that the next startup will replay.
 #[derive(Debug, Default)]
 pub(super) struct Rings {
     found: Vec<StoppedRing>,
-    /// The page cache is gone, so the segments may lack what the rings have.
+    /// A reboot has dropped the page cache, so the segments may lack batches that are in the rings.
     is_rebooted: bool,
 }
 
 impl Rings {
     pub(super) fn read(target: &Target, stop: StopKind) -> Result<Self, String> {
-        let found = read_rings(&*target.disk, &target.data_dir, |id| target.further_dir(id));
+        let found = read_rings(&*target.disk, &target.data_dir, |id| target.dir_by_id(id));
         Ok(Rings {
             found: found.map_err(|error| format!("cannot look for write-ahead rings: {error}"))?,
             is_rebooted: stop == StopKind::Rebooted,
         })
     }
 
-    /// A sentence for each ring that a start would refuse.
-    pub(super) fn damage(&self) -> Vec<String> {
-        self.found.iter().filter_map(|ring| self.damage_of(ring)).collect()
+    /// Returns a message for each ring that startup would reject.
+    pub(super) fn errors(&self) -> Vec<String> {
+        self.found.iter().filter_map(|ring| self.ring_error(ring)).collect()
     }
 
-    fn damage_of(&self, ring: &StoppedRing) -> Option<String> {
+    fn ring_error(&self, ring: &StoppedRing) -> Option<String> {
         let problem = match &ring.contents {
             _ if ring.is_missing() => self.is_rebooted.then(|| "is missing".to_owned())?,
             Err(error) => format!("cannot be read: {error}"),
@@ -45,7 +45,7 @@ impl Rings {
         Some(format!("the write-ahead ring {} {problem}", ring.path().display()))
     }
 
-    /// What they have of a partition.
+    /// Returns a partition's batches from all rings.
     pub(super) fn batches(&self, group: GroupId) -> RingBatches {
         let contents = self.found.iter().filter_map(|ring| ring.contents.as_ref().ok());
         let mut all = RingBatches::default();
@@ -55,7 +55,7 @@ impl Rings {
         all
     }
 
-    /// What they mean for a partition whose segments end at `end`.
+    /// Describes which records the rings restore or have lost, for a partition whose segments end at `end`.
     pub(super) fn notes(&self, group: GroupId, end: i64) -> Vec<String> {
         let batches = self.batches(group);
         let restored = batches.continuation_of(end);
@@ -75,18 +75,19 @@ impl Rings {
         notes
     }
 
-    /// Gives up what the rings have lost, so that the broker starts. Whether there was anything to give up.
+    /// Discards the corrupt parts of the rings, so that the broker can start. Returns whether any ring was corrupt or
+    /// missing.
     pub(super) fn repair(&self, target: &Target) -> Result<bool, String> {
         let damaged: Vec<_> = self
             .found
             .iter()
-            .filter_map(|ring| Some((ring, self.damage_of(ring)?)))
+            .filter_map(|ring| Some((ring, self.ring_error(ring)?)))
             .collect();
         for (ring, reason) in &damaged {
             if target.meta.place.is_some() {
                 return Err(format!("{reason}: {}", remedy(target)));
             }
-            // Any other error says nothing about the ring's content.
+            // Other I/O errors do not prove that the data is lost.
             if !ring.is_missing() && ring.contents.as_ref().is_err_and(|error| !is_lost(error)) {
                 return Err(reason.clone());
             }
@@ -94,7 +95,7 @@ impl Rings {
         for (ring, reason) in &damaged {
             let salvaged = ring.salvage(&*target.disk, &target.data_dir);
             salvaged.map_err(|error| format!("cannot repair the write-ahead ring: {error}"))?;
-            say(&format!(
+            print_line(&format!(
                 "{reason}: any partition may have lost records from the last seconds before the broker stopped"
             ));
         }
@@ -102,7 +103,7 @@ impl Rings {
     }
 }
 
-/// What to do about a ring that a start refuses.
+/// The advice for a ring that startup rejects.
 pub(super) fn remedy(target: &Target) -> String {
     match target.meta.place {
         Some(_) => format!(

@@ -1,5 +1,5 @@
-//! A segment's file, batch by batch, whoever wrote it: Weir, Apache Kafka, or a Kafka of old (formats v0 and v1, which are
-//! named and passed over).
+//! Reads a Weir or Apache Kafka segment batch by batch. Legacy messages (formats v0 and v1) are reported, but not
+//! decoded.
 
 use std::io;
 use std::path::Path;
@@ -9,41 +9,38 @@ use bytes::Bytes;
 use storage::disk::{Disk, DiskFile, RealDisk, encrypted, read_exact_at};
 use storage::record_batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD};
 
-/// Where the magic byte stands in every format.
+/// The magic byte has the same position in every message format.
 const MAGIC_AT: usize = 16;
 /// A message of formats v0 and v1 has at least offset, length, CRC, magic, attributes and two lengths.
-const LEAST_OLD_MESSAGE: u64 = 26;
-/// The largest batch that is read: no broker writes one of more.
+const MIN_LEGACY_BYTES: u64 = 26;
+/// No broker writes a larger batch.
 const MAX_BATCH_BYTES: usize = 1 << 30;
 
-/// The batches of a file.
 pub(super) struct SegmentFile {
     file: Arc<dyn DiskFile>,
     size: u64,
     position: u64,
 }
 
-/// What stands in the file next.
 pub(super) enum Entry {
-    /// A whole batch.
     Batch {
         position: u64,
         header: BatchHeader,
         bytes: Bytes,
     },
     /// A message, or a compressed set of messages, of format v0 or v1.
-    Old {
+    Legacy {
         position: u64,
         offset: i64,
         magic: i8,
         size: u64,
     },
-    /// No batch. Nothing behind it is read.
-    Bad {
+    /// Invalid data. Reading stops here.
+    Invalid {
         position: u64,
         reason: String,
         /// The file ends before the batch does.
-        is_cut_off: bool,
+        is_torn: bool,
     },
 }
 
@@ -73,7 +70,7 @@ impl SegmentFile {
         self.size
     }
 
-    /// The next entry; `None` at the end, and behind what is bad.
+    /// Returns the next entry, or `None` at the end of the file or after an invalid entry.
     pub(super) fn next(&mut self) -> io::Result<Option<Entry>> {
         let (position, left) = (self.position, self.size - self.position);
         if left == 0 {
@@ -83,24 +80,24 @@ impl SegmentFile {
         let length = left.min(HEADER_LEN as u64) as usize;
         read_exact_at(&*self.file, &mut head[..length], position)?;
         if length > MAGIC_AT && matches!(head[MAGIC_AT], 0 | 1) && head[..MAGIC_AT].iter().any(|byte| *byte != 0) {
-            return Ok(Some(self.old(position, left, &head)));
+            return Ok(Some(self.legacy_entry(position, left, &head)));
         }
         if length < HEADER_LEN {
             let reason = format!("only {left} bytes remain, but a batch header has {HEADER_LEN}");
-            return Ok(Some(self.bad(position, reason, true)));
+            return Ok(Some(self.invalid_entry(position, reason, true)));
         }
         let header = match BatchHeader::parse(&head) {
             Ok(header) => header,
-            Err(problem) => return Ok(Some(self.bad(position, problem.to_string(), false))),
+            Err(problem) => return Ok(Some(self.invalid_entry(position, problem.to_string(), false))),
         };
         let size = header.size();
         if size as u64 > left {
             let reason = format!("a batch has {size} bytes, but only {left} remain");
-            return Ok(Some(self.bad(position, reason, true)));
+            return Ok(Some(self.invalid_entry(position, reason, true)));
         }
         if size > MAX_BATCH_BYTES {
             let reason = format!("a batch has the invalid size {size}");
-            return Ok(Some(self.bad(position, reason, false)));
+            return Ok(Some(self.invalid_entry(position, reason, false)));
         }
         let mut bytes = vec![0; size];
         read_exact_at(&*self.file, &mut bytes, position)?;
@@ -112,7 +109,7 @@ impl SegmentFile {
         }))
     }
 
-    fn old(&mut self, position: u64, left: u64, head: &[u8; HEADER_LEN]) -> Entry {
+    fn legacy_entry(&mut self, position: u64, left: u64, head: &[u8; HEADER_LEN]) -> Entry {
         let field = |from: usize, length: usize| {
             head[from..from + length]
                 .iter()
@@ -120,12 +117,12 @@ impl SegmentFile {
         };
         let size = field(8, 4) + LOG_OVERHEAD as u64;
         let magic = head[MAGIC_AT] as i8;
-        if size > left || size < LEAST_OLD_MESSAGE {
+        if size > left || size < MIN_LEGACY_BYTES {
             let reason = format!("a message of format v{magic} has the invalid size {size}; {left} bytes remain");
-            return self.bad(position, reason, size > left);
+            return self.invalid_entry(position, reason, size > left);
         }
         self.position += size;
-        Entry::Old {
+        Entry::Legacy {
             position,
             offset: field(0, 8) as i64,
             magic,
@@ -133,18 +130,18 @@ impl SegmentFile {
         }
     }
 
-    fn bad(&mut self, position: u64, reason: String, is_cut_off: bool) -> Entry {
+    fn invalid_entry(&mut self, position: u64, reason: String, is_torn: bool) -> Entry {
         self.position = self.size;
-        Entry::Bad {
+        Entry::Invalid {
             position,
             reason,
-            is_cut_off,
+            is_torn,
         }
     }
 }
 
-/// An index file without the zeros that Kafka reserves behind the last entry while it writes.
-pub(super) fn without_reserve(bytes: &[u8], entry: usize) -> &[u8] {
+/// Strips the zero padding that Kafka preallocates at the end of an active index.
+pub(super) fn trim_padding(bytes: &[u8], entry: usize) -> &[u8] {
     let mut end = bytes.len();
     while end >= entry && bytes.len().is_multiple_of(entry) && bytes[end - entry..end].iter().all(|byte| *byte == 0) {
         end -= entry;
@@ -154,7 +151,7 @@ pub(super) fn without_reserve(bytes: &[u8], entry: usize) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
-    use super::{Entry, SegmentFile, without_reserve};
+    use super::{Entry, SegmentFile, trim_padding};
     use storage::compression::Codec;
     use storage::record_batch::BatchBuilder;
 
@@ -166,37 +163,37 @@ mod tests {
     }
 
     #[test]
-    fn formats_and_tails() {
+    fn reads_batches_legacy_messages_and_torn_tails() {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.push(1, None, Some(b"v"), &[]);
         let batch = builder.build();
-        // Offset 7, 14 bytes, CRC, magic 1, attributes, and what else a message has.
+        // Offset 7, length 22, CRC, magic 1, attributes, then zeros for the remaining fields.
         let mut old = [&7i64.to_be_bytes()[..], &22i32.to_be_bytes(), &[9; 4], &[1, 0]].concat();
         old.resize(34, 0);
         let found = entries(&[&batch[..], &old, &batch[..70.min(batch.len() - 1)]].concat());
         assert!(matches!(&found[0], Entry::Batch { position: 0, header, .. } if header.record_count == 1));
         assert!(matches!(
             found[1],
-            Entry::Old {
+            Entry::Legacy {
                 offset: 7,
                 magic: 1,
                 size: 34,
                 ..
             }
         ));
-        assert!(matches!(&found[2], Entry::Bad { is_cut_off: true, .. }) && found.len() == 3);
+        assert!(matches!(&found[2], Entry::Invalid { is_torn: true, .. }) && found.len() == 3);
         assert!(matches!(
             &entries(&[0; 100])[..],
-            [Entry::Bad { is_cut_off: false, .. }]
+            [Entry::Invalid { is_torn: false, .. }]
         ));
-        assert!(matches!(&entries(&[5; 10])[..], [Entry::Bad { is_cut_off: true, .. }]));
+        assert!(matches!(&entries(&[5; 10])[..], [Entry::Invalid { is_torn: true, .. }]));
         assert!(entries(&[]).is_empty());
     }
 
     #[test]
-    fn reserves_are_cut() {
-        assert_eq!(without_reserve(&[0, 0, 0, 1, 0, 0, 0, 0], 4), [0, 0, 0, 1]);
-        assert!(without_reserve(&[0, 0, 0, 0], 4).is_empty());
-        assert_eq!(without_reserve(&[1, 0, 0, 0, 0], 4), [1, 0, 0, 0, 0]);
+    fn trims_zero_padding_from_index() {
+        assert_eq!(trim_padding(&[0, 0, 0, 1, 0, 0, 0, 0], 4), [0, 0, 0, 1]);
+        assert!(trim_padding(&[0, 0, 0, 0], 4).is_empty());
+        assert_eq!(trim_padding(&[1, 0, 0, 0, 0], 4), [1, 0, 0, 0, 0]);
     }
 }

@@ -1,5 +1,5 @@
-//! What a command that looks after logs was pointed at: a data directory of a broker that is not running, or a partition
-//! in it; what its journal and the cluster's metadata say of it, read without a change to anything.
+//! The target of a `weir log` command: a stopped broker's data directory, or one partition in it. Reads the journal and
+//! cluster metadata without changing them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,54 +20,54 @@ use node::{
 };
 use weir_config::encryption;
 
-/// Descriptors that a command keeps open at most.
+/// The maximum number of files that a command keeps open.
 pub(super) const MAX_DESCRIPTORS: usize = 64;
 
-/// A data directory, locked, and what is meant of it.
+/// A locked data directory, optionally restricted to one partition.
 pub(crate) struct Target {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) data_dir: PathBuf,
     pub(crate) meta: Meta,
-    /// The node's other directories, if it has any.
+    /// The node's other log directories, if any.
     roster: Option<Roster>,
-    /// The partition that was named; all of them, where none was.
+    /// The selected partition; `None` selects all.
     only: Option<String>,
     _lock: DirLock,
 }
 
-/// A partition that has a directory, or by the metadata should have one.
+/// A partition that exists on disk, in the metadata, or both.
 #[derive(Debug)]
 pub(super) struct Partition {
-    /// Its directory's name.
+    /// The directory name, `<topic>-<partition>`.
     pub(super) name: String,
     pub(super) files: LogFiles,
-    /// The group by the directory.
+    /// The Raft group id according to the directory's `partition.metadata`.
     pub(super) on_disk: Option<GroupId>,
-    /// The group by the metadata.
+    /// The Raft group id according to the cluster metadata.
     pub(super) expected: Option<GroupId>,
     pub(super) has_directory: bool,
     pub(super) is_table: bool,
-    /// Why the directory does not tell its topic, if the disk refuses to say.
-    pub(super) nameless: Option<String>,
-    /// The metadata does not have it, and is damaged.
-    pub(super) may_be_forgotten: bool,
-    /// Why nothing can be said of it: the one of `log.dirs` in which it lies is not there.
+    /// The error, if `partition.metadata` cannot be read.
+    pub(super) topic_id_error: Option<String>,
+    /// The partition is missing from the metadata, which is corrupt and may have lost it.
+    pub(super) metadata_lost: bool,
+    /// The reason, if the partition's log directory is offline.
     pub(super) offline: Option<String>,
 }
 
 impl Partition {
-    /// Whose log it is: as the directory has it, which the metadata knows as well where that has lost it.
+    /// Returns the group id from the directory, or else from the metadata.
     pub(super) fn group(&self) -> Option<GroupId> {
         self.on_disk.or(self.expected)
     }
 
-    /// The directory is of another topic than the metadata has under that name.
-    pub(super) fn is_of_another_topic(&self) -> bool {
+    /// Whether the directory's topic id differs from that in the metadata.
+    pub(super) fn has_topic_id_mismatch(&self) -> bool {
         matches!((self.on_disk, self.expected), (Some(found), Some(expected)) if found != expected)
     }
 }
 
-/// The journal as it was left.
+/// A stopped broker's journal, and how the broker stopped.
 pub(super) struct StoppedJournal {
     pub(super) recovered: RecoveredJournal,
     pub(super) stop: StopKind,
@@ -81,24 +81,24 @@ impl StoppedJournal {
 }
 
 impl Target {
-    /// To be read.
+    /// Opens the directory read-only.
     pub(super) fn open(path: &Path, key: &KeyArgs) -> Result<Self, String> {
-        Self::with(RealDisk::to_read(MAX_DESCRIPTORS), path, key, DirLock::acquire_to_read)
+        Self::open_with(RealDisk::to_read(MAX_DESCRIPTORS), path, key, DirLock::acquire_to_read)
     }
 
-    /// To be changed.
+    /// Opens the directory for writing.
     pub(crate) fn open_to_repair(path: &Path, key: &KeyArgs) -> Result<Self, String> {
-        Self::with(RealDisk::new(MAX_DESCRIPTORS), path, key, DirLock::acquire)
+        Self::open_with(RealDisk::new(MAX_DESCRIPTORS), path, key, DirLock::acquire)
     }
 
-    fn with(
+    fn open_with(
         disk: RealDisk,
         path: &Path,
         key: &KeyArgs,
         acquire: fn(&Path) -> Result<DirLock, LockError>,
     ) -> Result<Self, String> {
         let disk: Arc<dyn Disk> = Arc::new(disk);
-        // A partition's directory may be what is missing.
+        // The path may be a partition whose directory is missing.
         let path = match path.canonicalize() {
             Ok(path) => path,
             Err(error) => std::path::absolute(path)
@@ -106,25 +106,25 @@ impl Target {
                 .filter(|path| path.parent().is_some_and(Path::is_dir))
                 .ok_or_else(|| format!("cannot open {}: {error}", path.display()))?,
         };
-        let said = |error: &dyn std::fmt::Display| error.to_string();
+        let text = |error: &dyn std::fmt::Display| error.to_string();
         let read = |dir: &Path| {
-            // Any of a node's directories stands for all.
+            // Any of a node's log directories selects the whole node.
             let dir = &Roster::first_beside(&*disk, dir).unwrap_or_else(|| dir.to_owned());
-            let disk = encryption::for_tool(disk.clone(), dir, key.source().as_ref()).map_err(|error| said(&error))?;
-            let meta = read_meta(&*disk, dir).map_err(|error| said(&error))?;
+            let disk = encryption::for_tool(disk.clone(), dir, key.source().as_ref()).map_err(|error| text(&error))?;
+            let meta = read_meta(&*disk, dir).map_err(|error| text(&error))?;
             Ok::<_, String>(meta.map(|meta| (dir.clone(), disk, meta)))
         };
         let ((data_dir, disk, meta), only) = match (read(&path)?, path.parent()) {
             (Some(found), _) => (found, None),
             (None, Some(parent)) => match read(parent)? {
                 Some(found) => (found, Some(partition_name(&path)?)),
-                None => return Err(no_data(&path)),
+                None => return Err(not_a_data_dir(&path)),
             },
-            (None, None) => return Err(no_data(&path)),
+            (None, None) => return Err(not_a_data_dir(&path)),
         };
-        let lock = acquire(&data_dir).map_err(|error| said(&error))?;
+        let lock = acquire(&data_dir).map_err(|error| text(&error))?;
         Ok(Target {
-            roster: Roster::read(&*disk, &data_dir).map_err(|error| said(&error))?,
+            roster: Roster::read(&*disk, &data_dir).map_err(|error| text(&error))?,
             disk,
             data_dir,
             meta,
@@ -133,7 +133,7 @@ impl Target {
         })
     }
 
-    /// The journal; `None` where none was ever in use.
+    /// Reads the journal. Returns `None` if there is none.
     pub(super) fn journal(&self) -> Result<Option<StoppedJournal>, String> {
         let found = Journal::inspect(&*self.disk, &self.data_dir).map_err(|error| error.to_string())?;
         let boot_id = self.disk.boot_id(&self.data_dir).map_err(|error| error.to_string())?;
@@ -144,23 +144,23 @@ impl Target {
         }))
     }
 
-    /// The partitions that are meant, by name; and why the metadata could not be read to its end, if it could not.
+    /// Returns the selected partitions sorted by name, and the error if the metadata could not be read.
     pub(super) fn partitions(
         &self,
         journal: Option<&StoppedJournal>,
     ) -> Result<(Vec<Partition>, Option<String>), String> {
         let mut tables = BTreeSet::new();
-        let (expected, is_whole, problem) = match self.expected(journal, &mut tables) {
-            Ok((expected, is_whole)) => (expected, is_whole, None),
+        let (expected, is_complete, problem) = match self.assigned_partitions(journal, &mut tables) {
+            Ok((expected, is_complete)) => (expected, is_complete, None),
             Err(problem) => (BTreeMap::new(), false, Some(problem)),
         };
-        let (dirs, mut there) = (self.dirs(), BTreeSet::new());
+        let (dirs, mut present) = (self.dirs(), BTreeSet::new());
         for dir in &dirs {
             let entries = self.disk.list(dir);
             let entries = entries.map_err(|error| format!("cannot list {}: {error}", dir.display()))?;
-            there.extend(entries.into_iter().filter(|it| it.is_dir).map(|it| (it.name, *dir)));
+            present.extend(entries.into_iter().filter(|it| it.is_dir).map(|it| (it.name, *dir)));
         }
-        let all = there.iter().map(|(name, _)| name);
+        let all = present.iter().map(|(name, _)| name);
         let mut names: Vec<&String> = all.filter(|name| is_partition_name(name)).collect();
         names.extend(expected.keys());
         names.sort_unstable();
@@ -173,16 +173,16 @@ impl Target {
         let mut partitions = Vec::with_capacity(names.len());
         for name in names {
             let (dir, offline) = match expected.get(name).zip(journal) {
-                Some((group, journal)) => self.dir_of(name, *group, journal),
+                Some((group, journal)) => self.partition_dir(name, *group, journal),
                 None => {
-                    let found = dirs.iter().find(|dir| there.contains(&(name.clone(), **dir)));
+                    let found = dirs.iter().find(|dir| present.contains(&(name.clone(), **dir)));
                     (found.map_or(&*self.data_dir, |dir| dir).join(name), None)
                 }
             };
             let named = dir.file_name().map(|it| it.to_string_lossy().into_owned());
-            let has_directory = named.zip(dir.parent()).is_some_and(|it| there.contains(&it));
+            let has_directory = named.zip(dir.parent()).is_some_and(|it| present.contains(&it));
             let files = LogFiles::new(self.disk.clone(), dir);
-            let (topic_id, nameless) = match topic_id_of(&*files.disk, &files.dir) {
+            let (topic_id, topic_id_error) = match topic_id_of(&*files.disk, &files.dir) {
                 Ok(topic_id) => (topic_id, None),
                 Err(error) => (None, Some(error.to_string())),
             };
@@ -195,8 +195,8 @@ impl Target {
                 has_directory,
                 is_table: expected.get(name).is_some_and(|it| tables.contains(&it.topic_id)),
                 offline,
-                nameless,
-                may_be_forgotten: !is_whole && !expected.contains_key(name),
+                topic_id_error,
+                metadata_lost: !is_complete && !expected.contains_key(name),
                 name: name.clone(),
                 files,
             });
@@ -204,25 +204,25 @@ impl Target {
         Ok((partitions, problem))
     }
 
-    /// The directory beyond the first that has this id, if it is there.
-    pub(super) fn further_dir(&self, id: uuid::Uuid) -> Option<PathBuf> {
+    /// Returns the additional log directory with this id, if it is online.
+    pub(super) fn dir_by_id(&self, id: uuid::Uuid) -> Option<PathBuf> {
         let listed = self.roster.as_ref()?.listed.iter().find(|it| it.id == id)?;
         self.dirs().contains(&&*listed.path).then(|| listed.path.clone())
     }
 
-    /// Those of the node's directories that are there.
+    /// Returns the node's online log directories.
     pub(super) fn dirs(&self) -> Vec<&Path> {
-        let further = self.roster.iter().flat_map(|roster| {
+        let others = self.roster.iter().flat_map(|roster| {
             let listed = roster.listed.iter();
             listed.filter(|it| roster.why_not_of(&*self.disk, it, &self.data_dir).is_none())
         });
         std::iter::once(&*self.data_dir)
-            .chain(further.map(|it| &*it.path))
+            .chain(others.map(|it| &*it.path))
             .collect()
     }
 
-    /// Where the journal has a partition's log, and why nothing can be said of that, if so.
-    fn dir_of(&self, name: &str, group: GroupId, journal: &StoppedJournal) -> (PathBuf, Option<String>) {
+    /// Returns a partition's directory according to the journal, and the reason if it is offline.
+    fn partition_dir(&self, name: &str, group: GroupId, journal: &StoppedJournal) -> (PathBuf, Option<String>) {
         let state = journal.recovered.groups.get(&group);
         let home = state.map(|it| it.home).unwrap_or_default();
         let listed = self
@@ -244,11 +244,11 @@ impl Target {
             ),
         };
         let (dir, copy) = (dir.join(name), future_of(&dir.join(name), group));
-        let is_unnamed = home.moving == Moving::Arriving && !dir.exists() && copy.exists();
-        (if is_unnamed { copy } else { dir }, offline)
+        let awaits_rename = home.moving == Moving::Arriving && !dir.exists() && copy.exists();
+        (if awaits_rename { copy } else { dir }, offline)
     }
 
-    /// Reads a partition through, beside the journal where there is one.
+    /// Verifies a partition's whole log, against the journal if there is one.
     pub(super) fn verify(&self, partition: &Partition, journal: Option<&StoppedJournal>) -> Result<Verified, LogError> {
         match journal {
             Some(journal) => verify_journaled(&partition.files, &journal.group(partition.group()), journal.stop),
@@ -257,8 +257,9 @@ impl Target {
         }
     }
 
-    /// What the metadata has on this node, as far as it can be read, and whether that is all. It adds the ids of `tables`.
-    fn expected(
+    /// Returns the partitions that the metadata assigns to this node, and whether the metadata is intact. Adds the
+    /// topic ids of tables to `tables`.
+    fn assigned_partitions(
         &self,
         journal: Option<&StoppedJournal>,
         tables: &mut BTreeSet<uuid::Uuid>,
@@ -271,9 +272,10 @@ impl Target {
         let mut expected = BTreeMap::from([(name.clone(), id)]);
         let files = LogFiles::new(self.disk.clone(), self.data_dir.join(&name));
         if self.disk.list(&files.dir).is_err() {
-            // A first start may have died before it was made; else the journal tells.
-            let was_there = journal.is_some_and(|journal| journal.recovered.groups.contains_key(&id));
-            return Ok((expected, !was_there));
+            // The first startup may have crashed before creating the metadata log. It is lost only if the journal knows
+            // it.
+            let existed = journal.is_some_and(|journal| journal.recovered.groups.contains_key(&id));
+            return Ok((expected, !existed));
         }
         let verified = match journal {
             Some(journal) => verify_journaled(&files, &journal.group(Some(id)), journal.stop),
@@ -298,7 +300,7 @@ impl Target {
     }
 }
 
-fn no_data(path: &Path) -> String {
+fn not_a_data_dir(path: &Path) -> String {
     format!(
         "{} is neither a Weir data directory nor a partition in one: pass the directory that contains weir.meta, or a <topic>-<number> in it",
         path.display()

@@ -22,12 +22,13 @@ use crate::output::OutputArgs;
 
 const RING_ID: Uuid = Uuid::from_u128(0xabc);
 
-/// Topic `t` with two partitions, three batches in the first, two in the other; `empty`, with one and none.
+/// Creates a data directory with three batches in `t-0`, two in `t-1`, and none in `empty-0`.
 fn data_dir() -> tempfile::TempDir {
     data_dir_after(StopKind::Clean)
 }
 
-/// The same after an orderly stop, or after a power cut that left the batches only in the write-ahead ring.
+/// Creates that directory after a clean shutdown, or after a power failure that left the batches only in the
+/// write-ahead ring.
 fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
     let disk = SimulatedDisk::new(1);
     let config = BrokerConfig::new(Settings::new([]).unwrap(), "test").unwrap();
@@ -71,7 +72,7 @@ fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
         }),
     }
     let dir = tempfile::tempdir().unwrap();
-    copy(&disk, Path::new("/data"), dir.path());
+    copy_dir(&disk, Path::new("/data"), dir.path());
     dir
 }
 
@@ -84,25 +85,25 @@ fn create_topic(node: &Node, name: &str, partitions: i32) {
     while node.go_on() {}
 }
 
-fn copy(disk: &dyn Disk, from: &Path, to: &Path) {
+fn copy_dir(disk: &dyn Disk, from: &Path, to: &Path) {
     for entry in disk.list(from).unwrap() {
         let (from, to) = (from.join(&entry.name), to.join(&entry.name));
         if entry.is_dir {
             std::fs::create_dir(&to).unwrap();
-            copy(disk, &from, &to);
+            copy_dir(disk, &from, &to);
         } else {
             std::fs::write(&to, read_file(disk, &from).unwrap()).unwrap();
         }
     }
 }
 
-/// Every file with its bytes, but the lock.
-fn content(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+/// Returns every file except the lock file, with its contents.
+fn dir_contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(content(&path));
+            found.extend(dir_contents(&path));
         } else if path.file_name().unwrap() != ".lock" {
             let bytes = std::fs::read(&path).unwrap();
             found.push((path, bytes));
@@ -113,7 +114,7 @@ fn content(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 fn verify(path: &Path) -> Result<(), String> {
-    Report::read(path, &KeyArgs::default())?.verdict()
+    Report::read(path, &KeyArgs::default())?.exit_result()
 }
 
 fn repair(path: &Path) -> Result<(), String> {
@@ -124,7 +125,7 @@ fn repair(path: &Path) -> Result<(), String> {
     })
 }
 
-fn lines(path: &Path) -> String {
+fn verify_output(path: &Path) -> String {
     let report = OutputArgs::default()
         .render(&Report::read(path, &KeyArgs::default()).unwrap())
         .unwrap();
@@ -135,20 +136,20 @@ fn log_of(dir: &Path, partition: &str) -> PathBuf {
     dir.join(partition).join("00000000000000000000.log")
 }
 
-fn flip(path: &Path, at: usize) {
+fn flip_bit(path: &Path, at: usize) {
     let mut bytes = std::fs::read(path).unwrap();
     bytes[at] ^= 8;
     std::fs::write(path, bytes).unwrap();
 }
 
 #[test]
-fn a_sound_directory_is_sound_and_stays_as_it_is() {
+fn verify_passes_intact_directory_without_changing_it() {
     let dir = data_dir();
-    let before = content(dir.path());
+    let before = dir_contents(dir.path());
     verify(dir.path()).unwrap();
     verify(&dir.path().join("t-0")).unwrap();
-    assert_eq!(content(dir.path()), before);
-    let lines = lines(dir.path());
+    assert_eq!(dir_contents(dir.path()), before);
+    let lines = verify_output(dir.path());
     for said in [
         "journal: 4 groups, the broker was shut down cleanly: ok",
         "__cluster_metadata-0: 1 segments, ",
@@ -164,7 +165,7 @@ fn a_sound_directory_is_sound_and_stays_as_it_is() {
 }
 
 #[test]
-fn a_log_that_was_cut_between_two_batches_is_damaged() {
+fn truncation_at_batch_boundary_is_corruption() {
     let dir = data_dir();
     let log = log_of(dir.path(), "t-0");
     let size = std::fs::metadata(&log).unwrap().len();
@@ -174,7 +175,7 @@ fn a_log_that_was_cut_between_two_batches_is_damaged() {
         .unwrap()
         .set_len(size / 3 * 2)
         .unwrap();
-    let said = lines(dir.path());
+    let said = verify_output(dir.path());
     assert!(
         said.contains("the journal records it as synced up to offset 3"),
         "{said}"
@@ -191,15 +192,15 @@ fn a_log_that_was_cut_between_two_batches_is_damaged() {
 }
 
 #[test]
-fn an_offset_that_leaps_is_cut_off_and_no_further() {
+fn repair_ignores_corrupt_base_offset_for_log_end() {
     let dir = data_dir();
     let log = log_of(dir.path(), "t-0");
     let size = std::fs::metadata(&log).unwrap().len();
-    flip(&log, size as usize / 3 * 2 + 3);
-    let said = lines(dir.path());
+    flip_bit(&log, size as usize / 3 * 2 + 3);
+    let said = verify_output(dir.path());
     assert!(said.contains("found offset 34359738370, expected 2"), "{said}");
     repair(dir.path()).unwrap();
-    let said = lines(dir.path());
+    let said = verify_output(dir.path());
     assert!(
         said.contains("t-0: 1 segments, 3 batches") && said.contains("next offset 3: ok"),
         "{said}"
@@ -207,11 +208,11 @@ fn an_offset_that_leaps_is_cut_off_and_no_further() {
 }
 
 #[test]
-fn a_partition_without_its_directory_is_told_and_can_be_repaired() {
+fn missing_partition_directory_is_reported_and_repaired() {
     let dir = data_dir();
     std::fs::remove_dir_all(dir.path().join("t-1")).unwrap();
     std::fs::remove_dir_all(dir.path().join("empty-0")).unwrap();
-    let said = lines(dir.path());
+    let said = verify_output(dir.path());
     assert!(
         said.contains("t-1: 0 segments, 0 batches, 0 bytes, next offset 0: its directory is missing: "),
         "{said}"
@@ -232,21 +233,21 @@ fn a_partition_without_its_directory_is_told_and_can_be_repaired() {
 }
 
 #[test]
-fn what_cannot_be_read_is_not_called_damaged() {
+fn unreadable_file_is_not_reported_as_corrupt() {
     let dir = data_dir();
     let metadata = dir.path().join("t-1/partition.metadata");
     std::fs::remove_file(&metadata).unwrap();
     std::fs::create_dir(&metadata).unwrap();
-    let said = lines(dir.path());
+    let said = verify_output(dir.path());
     assert!(
         said.contains("t-1: note: its partition.metadata cannot be read: ") && said.contains("2 batches"),
         "{said}"
     );
-    // A link to itself: the system refuses to open it, whoever asks.
+    // A symlink loop, which even root cannot open.
     let log = log_of(dir.path(), "t-0");
     std::fs::remove_file(&log).unwrap();
     std::os::unix::fs::symlink(&log, &log).unwrap();
-    let said = lines(dir.path());
+    let said = verify_output(dir.path());
     assert!(said.contains("t-0: cannot be read: "), "{said}");
     let verdict = verify(dir.path()).unwrap_err();
     assert!(
@@ -257,7 +258,7 @@ fn what_cannot_be_read_is_not_called_damaged() {
 }
 
 #[test]
-fn a_damaged_journal_is_told_and_the_logs_are_read_all_the_same() {
+fn reports_corrupt_journal_and_still_verifies_logs() {
     let dir = data_dir();
     let journal = std::fs::read_dir(dir.path().join("journal"))
         .unwrap()
@@ -265,8 +266,8 @@ fn a_damaged_journal_is_told_and_the_logs_are_read_all_the_same() {
         .unwrap()
         .unwrap()
         .path();
-    flip(&journal, 60);
-    let said = lines(dir.path());
+    flip_bit(&journal, 60);
+    let said = verify_output(dir.path());
     assert!(
         said.contains("journal corrupt at byte 49") && said.contains("t-0: 1 segments, 3 batches"),
         "{said}"
@@ -274,12 +275,12 @@ fn a_damaged_journal_is_told_and_the_logs_are_read_all_the_same() {
     assert!(verify(dir.path()).unwrap_err().contains("the journal is corrupt"));
     assert!(repair(dir.path()).unwrap_err().contains("journal corrupt"));
     std::fs::remove_dir_all(dir.path().join("journal")).unwrap();
-    assert!(lines(dir.path()).contains("journal: missing"));
+    assert!(verify_output(dir.path()).contains("journal: missing"));
     assert!(verify(dir.path()).is_err() && repair(dir.path()).is_err());
 }
 
 #[test]
-fn what_is_no_partition_or_not_for_us_is_refused() {
+fn rejects_invalid_path_locked_directory_and_newer_format() {
     let dir = data_dir();
     let both = |path: &Path, said: &str| {
         for answer in [verify(path), repair(path)] {
@@ -302,14 +303,14 @@ fn what_is_no_partition_or_not_for_us_is_refused() {
 }
 
 #[test]
-fn a_wrong_derived_file_is_a_note_and_no_damage() {
+fn invalid_producer_snapshot_is_only_a_note() {
     let dir = data_dir();
     let snapshot = std::fs::read_dir(dir.path().join("t-0")).unwrap();
     let mut snapshots = snapshot
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension() == Some("snapshot".as_ref()));
-    flip(&snapshots.next().expect("an orderly stop writes one"), 3);
-    let said = lines(dir.path());
+    flip_bit(&snapshots.next().expect("an orderly stop writes one"), 3);
+    let said = verify_output(dir.path());
     assert!(
         said.contains("t-0: note: ") && said.contains(".snapshot is invalid and will be rebuilt"),
         "{said}"
@@ -318,21 +319,21 @@ fn a_wrong_derived_file_is_a_note_and_no_damage() {
 }
 
 #[test]
-fn a_ring_is_verified_and_its_loss_has_to_be_accepted() {
+fn corrupt_or_missing_write_ahead_ring_requires_repair() {
     for is_missing in [false, true] {
         let dir = data_dir_after(StopKind::Rebooted);
         let (dir, ring) = (dir.path(), dir.path().join(format!("{}.ring", RING_ID.simple())));
         verify(dir).unwrap();
         let note = "t-0: note: the write-ahead ring has its records up to offset 2; the next start restores them";
-        assert!(lines(dir).contains(note), "{}", lines(dir));
+        assert!(verify_output(dir).contains(note), "{}", verify_output(dir));
         match is_missing {
             true => std::fs::remove_file(&ring).unwrap(),
-            false => flip(&ring, 8192 + 200),
+            false => flip_bit(&ring, 8192 + 200),
         }
         let gap = "t-0: note: the write-ahead ring has its records up to offset 0;";
-        assert_eq!(lines(dir).contains(gap), !is_missing);
+        assert_eq!(verify_output(dir).contains(gap), !is_missing);
         assert_eq!(
-            lines(dir).contains("t-0: note: its records from offset 1 on were in a corrupt part"),
+            verify_output(dir).contains("t-0: note: its records from offset 1 on were in a corrupt part"),
             !is_missing
         );
         let verdict = verify(dir).unwrap_err();
@@ -351,11 +352,11 @@ fn a_ring_is_verified_and_its_loss_has_to_be_accepted() {
 }
 
 #[test]
-fn a_repair_restores_a_torn_tail_from_the_ring() {
+fn repair_restores_torn_tail_from_write_ahead_ring() {
     let (whole, dir) = (data_dir(), data_dir_after(StopKind::Rebooted));
     let batches = std::fs::read(log_of(whole.path(), "t-0")).unwrap();
     std::fs::write(log_of(dir.path(), "t-0"), &batches).unwrap();
-    flip(&log_of(dir.path(), "t-0"), batches.len() / 2);
+    flip_bit(&log_of(dir.path(), "t-0"), batches.len() / 2);
     repair(dir.path()).unwrap();
     assert_eq!(std::fs::read(log_of(dir.path(), "t-0")).unwrap(), batches);
 }

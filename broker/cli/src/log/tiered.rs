@@ -1,7 +1,7 @@
-//! `weir log repair` for a tiered partition, whose older records are in the remote store. It does not ask the store.
+//! `weir log repair` for a tiered partition, whose older records are in the remote store. The store is never contacted.
 //!
-//! Invariants: the log ends at or after the remote end, so no uploaded offset is assigned again. It begins at or before the remote end,
-//! because a leader takes a gap between the tiers for expired records, and deletes the whole remote log.
+//! Invariants: the log ends at or after the remote end, so no uploaded offset is reused. It starts at or before the
+//! remote end, because a leader treats a gap between the tiers as expired records, and deletes the whole remote log.
 
 use std::io;
 
@@ -13,14 +13,14 @@ use storage::log::{DAMAGE, LOG, LogFiles, SNAPSHOT, parse_name};
 use storage::record_batch::without_records;
 use storage::ring::RingBatches;
 
-use super::repair::{line, plan_repair, repair};
-use super::verify::say;
+use super::repair::{plan_repair, repair, repair_message};
+use super::verify::print_line;
 
 /// The newest remote state in the journal, if it has remote records.
 pub(super) fn remote_state(state: &GroupState) -> Option<(RemoteState, Pointer)> {
     let checkpointed = RemoteState::of_membership(&state.checkpoint.as_ref()?.membership);
     let log_start = checkpointed.as_ref().map_or(0, |it| it.log_start);
-    // A pointer's entry has one byte before it.
+    // In a Raft entry's payload, one byte precedes the pointer.
     let entries = state
         .entries
         .iter()
@@ -46,18 +46,18 @@ pub(super) struct TieredRepair<'a> {
     pub(super) group: GroupId,
     pub(super) journal: &'a Journal,
     pub(super) ring: &'a RingBatches,
-    /// It reads only its local log, so it keeps all that is intact before the corruption.
+    /// A table reads only its local log, so all intact records before the corruption are kept.
     pub(super) is_table: bool,
 }
 
 impl TieredRepair<'_> {
-    /// Returns the log's end if that is not certain.
+    /// Repairs the partition. Returns the log end offset if later offsets may have been used before a crash.
     pub(super) fn run(&self, (remote, pointer): (RemoteState, Pointer)) -> Result<Option<i64>, String> {
         let (name, remote_end) = (self.name, pointer.end());
         let failed = |error: io::Error| format!("cannot repair {}: {error}", self.files.dir.display());
         self.checkpoint(&remote)?;
         let (mut min_end, mut uncertain_end) = (remote_end, None);
-        // Each step removes a segment, cuts the log, or tells the journal where it begins.
+        // Each step removes segments, truncates the log, or records the log start in the journal.
         for _ in 0..2 * self.segments().map_err(failed)?.len() + 4 {
             let (mut state, segments) = (
                 self.journal.group(self.group).unwrap_or_default(),
@@ -77,7 +77,7 @@ impl TieredRepair<'_> {
                 from < remote_end
             };
             if plan.lost_before.is_none() && is_uploaded && !segments.is_empty() {
-                say(&format!(
+                print_line(&format!(
                     "{name}: {}; removing the local segments up to offset {from}, which the remote store has",
                     plan.reason
                 ));
@@ -89,12 +89,12 @@ impl TieredRepair<'_> {
             let is_emptied = plan.from.position == 0 && segments.iter().all(|base| *base >= plan.from.segment_base);
             let Some(start) = plan.lost_before.or(is_emptied.then_some(end)) else {
                 repair(self.files, self.group, self.journal, &plan)?;
-                say(&line(name, &plan, false));
-                self.tell_table(from < remote_end);
+                print_line(&repair_message(name, &plan, false));
+                self.warn_table_incomplete(from < remote_end);
                 continue;
             };
-            self.begin_at(&state, &mut plan, remote_end, start)?;
-            say(&match start - remote_end {
+            self.start_at(&state, &mut plan, remote_end, start)?;
+            print_line(&match start - remote_end {
                 ..=0 => format!(
                     "{name}: the local log now begins at offset {start}; the remote store has the records before it"
                 ),
@@ -103,12 +103,13 @@ impl TieredRepair<'_> {
                     start - 1
                 ),
             });
-            self.tell_table(true);
+            self.warn_table_incomplete(true);
         }
         Err(format!("{name} is still corrupt: run `weir log verify`"))
     }
 
-    /// A repair drops Raft's entries after the corruption, and the newest pointer may be among them.
+    /// Checkpoints the remote state first, because a repair drops the Raft entries after the corruption, which may
+    /// include the newest pointer.
     fn checkpoint(&self, remote: &RemoteState) -> Result<(), String> {
         let known = self.journal.group(self.group).and_then(|it| it.checkpoint);
         let known = known.expect("a partition with a remote state has a checkpoint");
@@ -123,8 +124,9 @@ impl TieredRepair<'_> {
 
     /// Applies a plan after which the log begins at `start`. A batch without records fills a gap after the remote end.
     ///
-    /// Order: the journal has that batch's segment before the file exists, so an interrupted repair finds the same gap again.
-    fn begin_at(&self, state: &GroupState, plan: &mut RepairPlan, remote_end: i64, start: i64) -> Result<(), String> {
+    /// Ordering: that batch's segment is journaled before its file exists, so an interrupted repair finds the same gap
+    /// again.
+    fn start_at(&self, state: &GroupState, plan: &mut RepairPlan, remote_end: i64, start: i64) -> Result<(), String> {
         if start <= remote_end {
             return repair(self.files, self.group, self.journal, plan);
         }
@@ -163,9 +165,9 @@ impl TieredRepair<'_> {
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 
-    fn tell_table(&self, lacks_uploaded: bool) {
+    fn warn_table_incomplete(&self, lacks_uploaded: bool) {
         if self.is_table && lacks_uploaded {
-            say(&format!(
+            print_line(&format!(
                 "{}: a table reads only its local log, so it now lacks rows that the remote store has; `weir restore --from-remote` \
                  downloads them",
                 self.name
@@ -173,7 +175,7 @@ impl TieredRepair<'_> {
         }
     }
 
-    /// The base offsets, in order.
+    /// Returns the segments' base offsets, sorted.
     fn segments(&self) -> io::Result<Vec<i64>> {
         let entries = match self.files.disk.list(&self.files.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -188,7 +190,7 @@ impl TieredRepair<'_> {
         Ok(bases)
     }
 
-    /// Oldest first, so that what stays has no hole. Producer snapshots stay.
+    /// Removes segments oldest first, so that an interruption leaves no gap. Keeps producer snapshots.
     fn remove_below(&self, end: i64) -> io::Result<()> {
         let (disk, dir) = (&self.files.disk, &self.files.dir);
         let mut names: Vec<_> = disk.list(dir)?.into_iter().map(|it| it.name).collect();

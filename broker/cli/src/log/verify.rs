@@ -1,6 +1,6 @@
-//! `weir log verify`: reads the journal and logs through and reports damage.
+//! `weir log verify`: reads the journal and all logs, and reports corruption.
 //!
-//! Invariant: nothing in the data directory is changed but the lock file.
+//! Invariant: only the lock file in the data directory is changed.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -18,46 +18,46 @@ use crate::output::{self, Cell, Page};
 pub(super) fn run_verify(args: &VerifyArgs) -> Result<(), ToolError> {
     let report = Report::read(&args.path, &args.key).map_err(ToolError::Failed)?;
     args.output.show(&report)?;
-    report.verdict().map_err(ToolError::Failed)
+    report.exit_result().map_err(ToolError::Failed)
 }
 
-/// What a verification has to say.
+/// The output of `weir log verify`.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Report {
-    /// What is said of the journal; Apache Kafka has none.
+    /// The journal's status line. Apache Kafka has no journal.
     journal: Option<String>,
     is_journal_damaged: bool,
-    /// Why the metadata could not be read to its end.
+    /// The error, if the metadata log could not be read completely.
     metadata_damage: Option<String>,
-    /// What is wrong with the write-ahead rings.
+    /// Errors in the write-ahead rings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ring_damage: Vec<String>,
     #[serde(skip)]
     ring_remedy: String,
     pub(super) logs: Vec<VerifiedLog>,
-    /// What `weir log repair` is to be given: the only partition that is damaged, or the data directory.
+    /// The path to suggest for `weir log repair`: the only corrupt partition, or else the data directory.
     #[serde(skip)]
     repair_at: PathBuf,
-    /// Not Weir's: there is no other way than a copy.
+    /// The logs are outside a Weir data directory, so `weir log repair` does not apply.
     #[serde(skip)]
     pub(super) is_foreign: bool,
 }
 
-/// A log that was read through.
+/// The result of verifying one log.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct VerifiedLog {
-    /// The partition's directory, or the file that was named.
+    /// The partition's directory, or the segment file that was given.
     pub(super) name: String,
     pub(super) segments: usize,
     pub(super) batches: u64,
     pub(super) bytes: u64,
     pub(super) next_offset: i64,
-    /// The first damage; absent where there is none.
+    /// The first corruption, if any.
     pub(super) damage: Option<String>,
-    /// Why it could not be read, or not to its end; that says nothing of what is there.
+    /// An error that prevented verification, but does not imply corruption.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) unread: Option<String>,
-    /// What is not as it should be and no damage.
+    /// Anomalies that are not corruption.
     pub(super) notes: Vec<String>,
 }
 
@@ -93,7 +93,7 @@ impl output::Report for Report {
 }
 
 impl Report {
-    /// Reads what lies there through.
+    /// Verifies the Weir or Apache Kafka logs at `path`.
     pub(super) fn read(path: &std::path::Path, key: &KeyArgs) -> Result<Report, String> {
         match verify_kafka::is_foreign(path) {
             true => verify_kafka::verify(path),
@@ -124,10 +124,10 @@ impl Report {
         report.metadata_damage = problem;
         let rings = journal.as_ref().map(|journal| Rings::read(target, journal.stop));
         let rings = rings.transpose()?.unwrap_or_default();
-        (report.ring_damage, report.ring_remedy) = (rings.damage(), remedy(target));
+        (report.ring_damage, report.ring_remedy) = (rings.errors(), remedy(target));
         let logs = partitions
             .iter()
-            .map(|it| verified(target, it, journal.as_ref(), &rings));
+            .map(|it| verify_log(target, it, journal.as_ref(), &rings));
         report.logs = logs.collect();
         let mut damaged = report.logs.iter().filter(|log| log.damage.is_some());
         report.repair_at = match (damaged.next(), damaged.next()) {
@@ -137,7 +137,7 @@ impl Report {
         Ok(report)
     }
 
-    pub(super) fn verdict(&self) -> Result<(), String> {
+    pub(super) fn exit_result(&self) -> Result<(), String> {
         if self.is_journal_damaged {
             return Err(
                 "the journal is corrupt, so the broker cannot start: restore the data directory from a copy"
@@ -173,7 +173,7 @@ impl Report {
     }
 }
 
-fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJournal>, rings: &Rings) -> VerifiedLog {
+fn verify_log(target: &Target, partition: &Partition, journal: Option<&StoppedJournal>, rings: &Rings) -> VerifiedLog {
     if partition.offline.is_some() {
         return VerifiedLog {
             name: partition.name.clone(),
@@ -184,17 +184,17 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
     let verified = match target.verify(partition, journal) {
         Ok(verified) => verified,
         Err(error) => {
-            let says_nothing = error.says_nothing();
+            let is_inconclusive = error.says_nothing();
             return VerifiedLog {
                 name: partition.name.clone(),
-                damage: (!says_nothing).then(|| format!("cannot be read: {error}")),
-                unread: says_nothing.then(|| error.to_string()),
+                damage: (!is_inconclusive).then(|| format!("cannot be read: {error}")),
+                unread: is_inconclusive.then(|| error.to_string()),
                 ..VerifiedLog::default()
             };
         }
     };
     let mut notes = Vec::new();
-    if let Some(reason) = &partition.nameless {
+    if let Some(reason) = &partition.topic_id_error {
         notes.push(format!("its partition.metadata cannot be read: {reason}"));
     }
     if !partition.has_directory && verified.damage.is_none() {
@@ -210,11 +210,11 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
     if let Some(group) = partition.group() {
         notes.extend(rings.notes(group, verified.next_offset));
     }
-    if partition.is_of_another_topic() {
+    if partition.has_topic_id_mismatch() {
         notes
             .push("the directory belongs to another topic of the same name; the next start moves it aside".to_string());
     } else if partition.expected.is_none() {
-        notes.push(match partition.may_be_forgotten {
+        notes.push(match partition.metadata_lost {
             true => "the metadata is corrupt and may have lost this partition; its records are kept".to_string(),
             false => {
                 let name = &partition.name;
@@ -253,7 +253,7 @@ fn journal_line(journal: &StoppedJournal) -> String {
     format!("journal: {groups} groups, the broker was {stop}: ok")
 }
 
-/// A line on standard output; nobody may be reading.
-pub(super) fn say(line: &str) {
+/// Ignores errors, because stdout may be closed.
+pub(super) fn print_line(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }

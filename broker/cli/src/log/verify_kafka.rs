@@ -1,6 +1,6 @@
 //! `weir log verify` outside a Weir data directory: Apache Kafka's directories, partitions and single segments.
 //!
-//! There is no journal to compare with. Offsets may leave gaps, as compaction makes them.
+//! There is no journal to compare with. Offset gaps are allowed, because compaction creates them.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -15,15 +15,14 @@ use storage::record_batch::{BatchHeader, Records, verify_crc};
 use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 
 use super::file_name;
-use super::segment_file::{Entry, SegmentFile, without_reserve};
+use super::segment_file::{Entry, SegmentFile, trim_padding};
 use super::verify::{Report, VerifiedLog};
 use client::MAX_DECOMPRESSED_BYTES;
 
-/// Notes that are kept of one log.
-const MAX_NOTES: usize = 100;
+const MAX_NOTES_PER_LOG: usize = 100;
 /// The largest index, snapshot or checkpoint that is read.
-const MAX_SMALL_BYTES: u64 = 64 << 20;
-/// What Kafka leaves behind when it stops in order.
+const MAX_INDEX_BYTES: u64 = 64 << 20;
+/// The marker file that Kafka writes on a clean shutdown.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// The result of reading one log.
@@ -35,7 +34,7 @@ struct LogSummary {
     gaps: u64,
 }
 
-/// Whether a path is one that only this module can verify.
+/// Whether `path` is a single segment, or a log outside a Weir data directory.
 pub(super) fn is_foreign(path: &Path) -> bool {
     let has_meta = |dir: &Path| dir.join("weir.meta").exists();
     match fs::metadata(path) {
@@ -46,16 +45,16 @@ pub(super) fn is_foreign(path: &Path) -> bool {
     }
 }
 
-/// Reads a segment, a partition or a data directory through.
+/// Verifies a segment, a partition or a data directory.
 pub(super) fn verify(path: &Path) -> Result<Report, String> {
     let mut report = Report::default();
     if path.is_file() {
-        report.one(&path.display().to_string(), log(&[path.to_owned()], true));
+        report.add_log(&path.display().to_string(), verify_segments(&[path.to_owned()], true));
         return Ok(report);
     }
     if !segments(path).is_empty() {
         let is_clean = path.parent().is_some_and(|dir| dir.join(CLEAN_SHUTDOWN).exists());
-        report.one(&path.display().to_string(), partition(path, is_clean));
+        report.add_log(&path.display().to_string(), verify_partition(path, is_clean));
         return Ok(report);
     }
     let is_clean = path.join(CLEAN_SHUTDOWN).exists();
@@ -67,33 +66,33 @@ pub(super) fn verify(path: &Path) -> Result<Report, String> {
     dirs.sort_unstable();
     for dir in dirs {
         let name = file_name(&dir);
-        report.one(&name, partition(&dir, is_clean));
+        report.add_log(&name, verify_partition(&dir, is_clean));
     }
     Ok(report)
 }
 
 impl Report {
-    fn one(&mut self, name: &str, seen: LogSummary) {
+    fn add_log(&mut self, name: &str, summary: LogSummary) {
         self.is_foreign = true;
         let mut notes = Vec::new();
-        if seen.gaps > 0 {
+        if summary.gaps > 0 {
             notes.push(format!(
                 "{} offset gaps, as left by compaction and aborted writes",
-                seen.gaps
+                summary.gaps
             ));
         }
-        if seen.old_messages > 0 {
+        if summary.old_messages > 0 {
             notes.push(format!(
                 "{} messages of the old formats v0 and v1 were not checked",
-                seen.old_messages
+                summary.old_messages
             ));
         }
-        notes.extend(seen.log.notes);
+        notes.extend(summary.log.notes);
         let name = name.to_owned();
         self.logs.push(VerifiedLog {
             name,
             notes,
-            ..seen.log
+            ..summary.log
         });
     }
 }
@@ -106,15 +105,16 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
     segments
 }
 
-fn partition(dir: &Path, is_clean: bool) -> LogSummary {
-    let mut seen = log(&segments(dir), is_clean);
+fn verify_partition(dir: &Path, is_clean: bool) -> LogSummary {
+    let mut summary = verify_segments(&segments(dir), is_clean);
 
     for path in entries(dir) {
         let name = file_name(&path);
         let checked = if name == "leader-epoch-checkpoint" {
-            small(&path).and_then(|bytes| LeaderEpochs::decode(&bytes).map(|_| ()).map_err(|it| it.to_string()))
+            read_small_file(&path)
+                .and_then(|bytes| LeaderEpochs::decode(&bytes).map(|_| ()).map_err(|it| it.to_string()))
         } else if parse_name(&name).is_some_and(|(_, suffix)| suffix == "snapshot") {
-            small(&path).and_then(|bytes| {
+            read_small_file(&path).and_then(|bytes| {
                 let decoded = ProducerStates::decode_snapshot(&bytes, usize::MAX);
                 decoded.map(|_| ()).map_err(|it| it.to_string())
             })
@@ -122,65 +122,65 @@ fn partition(dir: &Path, is_clean: bool) -> LogSummary {
             Ok(())
         };
         if let Err(reason) = checked {
-            seen.note(format!("{name} is invalid: {reason}"));
+            summary.note(format!("{name} is invalid: {reason}"));
         }
     }
-    seen
+    summary
 }
 
-/// A file beside the segments, as a whole.
-fn small(path: &Path) -> Result<Vec<u8>, String> {
+/// Reads a whole index, snapshot or checkpoint file, unless it is too large.
+fn read_small_file(path: &Path) -> Result<Vec<u8>, String> {
     let size = fs::metadata(path).map_err(|problem| problem.to_string())?.len();
     match size {
-        ..=MAX_SMALL_BYTES => fs::read(path).map_err(|problem| problem.to_string()),
+        ..=MAX_INDEX_BYTES => fs::read(path).map_err(|problem| problem.to_string()),
         _ => Err(format!("the file has {size} bytes, too large for its type")),
     }
 }
 
-fn log(segments: &[PathBuf], is_clean: bool) -> LogSummary {
-    let mut seen = LogSummary {
+fn verify_segments(segments: &[PathBuf], is_clean: bool) -> LogSummary {
+    let mut summary = LogSummary {
         epoch: -1,
         ..LogSummary::default()
     };
-    for (place, path) in segments.iter().enumerate() {
-        let is_last = place + 1 == segments.len();
-        if let Err(problem) = seen.segment(path, is_last && !is_clean) {
+    for (index, path) in segments.iter().enumerate() {
+        let is_last = index + 1 == segments.len();
+        if let Err(problem) = summary.verify_segment(path, is_last && !is_clean) {
             let reason = format!("{} cannot be read: {problem}", path.display());
             match is_lost(&problem) {
-                true => seen.log.damage = Some(reason),
-                false => seen.log.unread = Some(reason),
+                true => summary.log.damage = Some(reason),
+                false => summary.log.unread = Some(reason),
             }
         }
-        if seen.log.damage.is_some() || seen.log.unread.is_some() {
+        if summary.log.damage.is_some() || summary.log.unread.is_some() {
             break;
         }
     }
-    seen
+    summary
 }
 
 impl LogSummary {
     fn note(&mut self, text: String) {
-        if self.log.notes.len() < MAX_NOTES {
+        if self.log.notes.len() < MAX_NOTES_PER_LOG {
             self.log.notes.push(text);
         }
     }
 
-    fn segment(&mut self, path: &Path, may_be_torn: bool) -> std::io::Result<()> {
+    fn verify_segment(&mut self, path: &Path, may_be_torn: bool) -> std::io::Result<()> {
         let mut segment = SegmentFile::open(path)?;
         let name = file_name(path);
         let base = parse_name(&name).map_or(0, |(offset, _)| offset);
-        let damage = |position: u64, reason: &str| Some(format!("corrupt at byte {position} of {name}: {reason}"));
+        let corruption = |position: u64, reason: &str| Some(format!("corrupt at byte {position} of {name}: {reason}"));
         if self.log.segments == 0 {
             self.log.next_offset = base;
         } else if base < self.log.next_offset {
-            self.log.damage = damage(
+            self.log.damage = corruption(
                 0,
                 &format!("the previous segment ends at offset {}", self.log.next_offset),
             );
             return Ok(());
         }
         self.log.segments += 1;
-        let mut index = IndexCheck::begin(path, base, segment.size());
+        let mut index = IndexCheck::load(path, base, segment.size());
         while let Some(entry) = segment.next()? {
             match entry {
                 Entry::Batch {
@@ -188,48 +188,48 @@ impl LogSummary {
                     header,
                     bytes,
                 } => {
-                    if let Err(reason) = self.check(base, &header, &bytes) {
-                        self.log.damage = damage(position, &reason);
+                    if let Err(reason) = self.check_batch(base, &header, &bytes) {
+                        self.log.damage = corruption(position, &reason);
                         return Ok(());
                     }
-                    index.batch(position, header.base_offset);
+                    index.on_batch(position, header.base_offset);
                     self.log.batches += 1;
                     self.log.bytes += header.size() as u64;
                     self.gaps += u64::from(header.base_offset > self.log.next_offset);
                     self.log.next_offset = header.next_offset();
                     self.epoch = header.leader_epoch;
                 }
-                Entry::Old {
+                Entry::Legacy {
                     position, offset, size, ..
                 } => {
-                    index.batch(position, offset);
+                    index.on_batch(position, offset);
                     self.old_messages += 1;
                     self.log.bytes += size;
                     self.log.next_offset = self.log.next_offset.max(offset.saturating_add(1));
                 }
-                Entry::Bad {
+                Entry::Invalid {
                     position,
                     reason,
-                    is_cut_off,
-                } => match may_be_torn && is_cut_off {
+                    is_torn,
+                } => match may_be_torn && is_torn {
                     true => self.note(format!(
                         "{name}: {reason}: Kafka did not shut down cleanly, and truncates this at its next start"
                     )),
-                    false => self.log.damage = damage(position, &reason),
+                    false => self.log.damage = corruption(position, &reason),
                 },
             }
         }
-        if let Some(reason) = index.end() {
+        if let Some(reason) = index.finish() {
             self.note(format!(
                 "{} is invalid: {reason}",
                 path.with_extension("index").display()
             ));
         }
-        self.time_index(path, base);
+        self.check_time_index(path, base);
         Ok(())
     }
 
-    fn check(&self, base: i64, header: &BatchHeader, bytes: &bytes::Bytes) -> Result<(), String> {
+    fn check_batch(&self, base: i64, header: &BatchHeader, bytes: &bytes::Bytes) -> Result<(), String> {
         verify_crc(bytes, header).map_err(|problem| problem.to_string())?;
         if header.base_offset < self.log.next_offset.max(base) {
             return Err(format!(
@@ -257,80 +257,79 @@ impl LogSummary {
         Ok(())
     }
 
-    /// An index that is wrong is made anew by whoever serves it: a note.
-    fn time_index(&mut self, segment: &Path, base: i64) {
+    /// An invalid index is only a note, because the broker rebuilds it.
+    fn check_time_index(&mut self, segment: &Path, base: i64) {
         let path = segment.with_extension("timeindex");
         if !path.exists() {
             return;
         }
         let end = self.log.next_offset.max(base + 1);
         let check = |bytes: Vec<u8>| {
-            let view = TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)).map_err(|it| it.to_string())?;
+            let view = TimeIndexView::new(base, trim_padding(&bytes, TIME_ENTRY)).map_err(|it| it.to_string())?;
             view.sanity_check(i64::MAX).map_err(|it| it.to_string())?;
             match view.iter().find(|entry| entry.offset >= end) {
                 Some(entry) => Err(format!("offset {} is not in the segment", entry.offset)),
                 None => Ok(()),
             }
         };
-        if let Err(reason) = small(&path).and_then(check) {
+        if let Err(reason) = read_small_file(&path).and_then(check) {
             self.note(format!("{} is invalid: {reason}", path.display()));
         }
     }
 }
 
-/// Compares an offset index with its segment while that is read: of the segment, nothing is kept.
+/// Checks an offset index against its segment as the segment is streamed.
 #[derive(Default)]
 struct IndexCheck {
-    /// Entries whose batch is still to come.
+    /// Index entries whose batch has not been read yet.
     entries: VecDeque<OffsetEntry>,
-    wrong: Option<String>,
+    error: Option<String>,
 }
 
 impl IndexCheck {
-    /// The index of a segment of `size` bytes; where there is none, there is nothing to compare.
-    fn begin(segment: &Path, base: i64, size: u64) -> Self {
+    /// Loads the index of a segment of `size` bytes. A missing index passes the check.
+    fn load(segment: &Path, base: i64, size: u64) -> Self {
         let path = segment.with_extension("index");
         if !path.exists() {
             return IndexCheck::default();
         }
         let entries = |bytes: Vec<u8>| {
-            let view =
-                OffsetIndexView::new(base, without_reserve(&bytes, OFFSET_ENTRY)).map_err(|it| it.to_string())?;
+            let view = OffsetIndexView::new(base, trim_padding(&bytes, OFFSET_ENTRY)).map_err(|it| it.to_string())?;
             view.sanity_check(size).map_err(|it| it.to_string())?;
             Ok(view.iter().collect())
         };
-        match small(&path).and_then(entries) {
-            Ok(entries) => IndexCheck { entries, wrong: None },
+        match read_small_file(&path).and_then(entries) {
+            Ok(entries) => IndexCheck { entries, error: None },
             Err(reason) => IndexCheck {
-                wrong: Some(reason),
+                error: Some(reason),
                 ..IndexCheck::default()
             },
         }
     }
 
-    /// A batch begins there; they come in order.
-    fn batch(&mut self, position: u64, first_offset: i64) {
+    /// Checks the entries up to the batch at `position`. Must be called in file order.
+    fn on_batch(&mut self, position: u64, first_offset: i64) {
         while let Some(entry) = self.entries.pop_front_if(|entry| u64::from(entry.position) <= position) {
             if u64::from(entry.position) < position || first_offset > entry.offset {
-                self.wrong.get_or_insert_with(|| misplaced(entry));
+                self.error.get_or_insert_with(|| mismatch_message(entry));
             }
         }
     }
 
-    /// What is wrong, now that all batches were seen.
-    fn end(mut self) -> Option<String> {
-        self.wrong.or_else(|| self.entries.pop_front().map(misplaced))
+    /// Returns the first error, after all batches have been read.
+    fn finish(mut self) -> Option<String> {
+        self.error.or_else(|| self.entries.pop_front().map(mismatch_message))
     }
 }
 
-fn misplaced(entry: OffsetEntry) -> String {
+fn mismatch_message(entry: OffsetEntry) -> String {
     format!(
         "the entry for offset {} points to byte {}, which is not its batch",
         entry.offset, entry.position
     )
 }
 
-/// The entries of a directory that can be listed.
+/// Lists a directory, ignoring errors.
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten();
     entries.filter_map(|entry| Some(entry.ok()?.path()))
@@ -343,7 +342,7 @@ mod tests {
     use storage::offset_index::OffsetIndexBuilder;
     use storage::record_batch::BatchBuilder;
 
-    /// A segment of three batches of one record each, and where the batches begin.
+    /// Writes a segment of three single-record batches. Returns its path and the batch positions.
     fn segment(dir: &Path) -> (PathBuf, Vec<u32>) {
         let path = dir.join("00000000000000000000.log");
         let (mut bytes, mut positions) = (Vec::new(), Vec::new());
@@ -357,25 +356,25 @@ mod tests {
         (path, positions)
     }
 
-    fn notes(path: &Path, entries: &[(i64, u32)]) -> Vec<String> {
+    fn notes_for_index(path: &Path, entries: &[(i64, u32)]) -> Vec<String> {
         let mut index = OffsetIndexBuilder::new(0);
         for (offset, position) in entries {
             index.push(*offset, *position).unwrap();
         }
-        // As Kafka reserves it.
+        // Zero padding, as Kafka preallocates it.
         fs::write(path.with_extension("index"), [index.encode(), vec![0; 80]].concat()).unwrap();
-        let seen = log(&[path.to_owned()], true);
-        assert!(seen.log.damage.is_none() && seen.log.batches == 3, "{seen:?}");
-        seen.log.notes
+        let summary = verify_segments(&[path.to_owned()], true);
+        assert!(summary.log.damage.is_none() && summary.log.batches == 3, "{summary:?}");
+        summary.log.notes
     }
 
     #[test]
-    fn indexes_are_compared_with_the_batches() {
+    fn reports_index_entries_that_miss_their_batch() {
         let dir = tempfile::tempdir().unwrap();
         let (path, at) = segment(dir.path());
-        assert!(notes(&path, &[(1, at[1]), (2, at[2])]).is_empty());
-        assert!(notes(&path, &[]).is_empty());
-        let wrong = |entries: &[(i64, u32)]| notes(&path, entries).concat();
+        assert!(notes_for_index(&path, &[(1, at[1]), (2, at[2])]).is_empty());
+        assert!(notes_for_index(&path, &[]).is_empty());
+        let wrong = |entries: &[(i64, u32)]| notes_for_index(&path, entries).concat();
         assert!(wrong(&[(1, at[1] + 1)]).ends_with(&format!(
             "offset 1 points to byte {}, which is not its batch",
             at[1] + 1
@@ -386,18 +385,18 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_beside_a_log_is_not_read_whole_unless_it_is_small() {
+    fn oversized_snapshot_is_reported_without_reading_it() {
         let dir = tempfile::tempdir().unwrap();
         let (_, _) = segment(dir.path());
-        // Sparse: it takes no room.
+        // A sparse file, which uses no disk space.
         let snapshot = fs::File::create(dir.path().join("00000000000000000003.snapshot")).unwrap();
-        snapshot.set_len(MAX_SMALL_BYTES + 1).unwrap();
-        let seen = partition(dir.path(), true);
-        assert!(seen.log.damage.is_none());
+        snapshot.set_len(MAX_INDEX_BYTES + 1).unwrap();
+        let summary = verify_partition(dir.path(), true);
+        assert!(summary.log.damage.is_none());
         assert!(
-            seen.log.notes.concat().contains("too large for its type"),
+            summary.log.notes.concat().contains("too large for its type"),
             "{:?}",
-            seen.log.notes
+            summary.log.notes
         );
     }
 }

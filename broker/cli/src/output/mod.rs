@@ -1,7 +1,7 @@
-//! What commands print: one value each, as a table for people or as JSON or YAML for programs.
+//! Command output: each command prints one value, as a table, JSON or YAML.
 //!
-//! Invariant: nothing but the value goes to standard output; colours go to terminals alone; who stops reading ends the
-//! command quietly ([`ToolError::Unread`]).
+//! Invariant: only that value goes to standard output. By default, only terminals get colors. A closed pipe ends the
+//! command silently ([`ToolError::Unread`]).
 
 mod page;
 
@@ -65,14 +65,13 @@ pub(super) struct OutputArgs {
     pub color: Color,
 }
 
-/// Something to print: the value is what programs get, the page what people see.
+/// A command's result. JSON and YAML output use its `Serialize` form.
 pub(super) trait Report: Serialize {
-    /// Draws it for people.
+    /// Renders the human-readable form.
     fn draw(&self, page: &mut Page);
 }
 
 impl Color {
-    /// For a stream of this process.
     pub(super) fn choice(self) -> ColorChoice {
         match self {
             Color::Auto => ColorChoice::Auto,
@@ -83,7 +82,7 @@ impl Color {
 }
 
 impl OutputArgs {
-    /// In a format, with colours where they are usual.
+    /// Uses the given format and automatic color.
     pub(super) fn of(output: Format) -> Self {
         OutputArgs {
             output,
@@ -101,16 +100,16 @@ impl OutputArgs {
             .map_err(ToolError::from_output)
     }
 
-    /// Tells people something beside the result: standard error, and only where they look at a table.
-    pub(super) fn tell(&self, text: &str) {
+    /// Prints a side message to stderr, but only with table output.
+    pub(super) fn note(&self, text: &str) {
         if self.output == Format::Table {
             let mut stderr = AutoStream::new(io::stderr(), self.color.choice());
-            // Nobody may be reading.
+            // Ignore errors: stderr may be closed.
             let _ = writeln!(stderr, "{text}");
         }
     }
 
-    /// What is printed, with colours that a stream may strip.
+    /// Renders a report with color codes, which the output stream strips if needed.
     pub(super) fn render<R: Report>(&self, report: &R) -> Result<String, ToolError> {
         let failed =
             |problem: &dyn std::fmt::Display| ToolError::Failed(format!("cannot serialize the result: {problem}"));
@@ -129,14 +128,14 @@ impl OutputArgs {
     }
 }
 
-/// Whether a person can be asked: both ends are terminals.
+/// Whether the user can be prompted: stdin and stderr are both terminals.
 pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// `1 row`, `2 rows`.
-pub(super) fn counted(count: u64, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+/// Formats a count with its noun: `1 row`, `2 rows`.
+pub(super) fn plural(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Node ids, separated by commas.

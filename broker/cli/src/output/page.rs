@@ -1,11 +1,11 @@
-//! A page for people: headings, facts, tables and notes, in columns that fit their widest cell.
+//! Human-readable output: headings, name-value lists, aligned tables and notes.
 
 use anstyle::{AnsiColor, Style};
 use unicode_width::UnicodeWidthStr;
 
-const GAP: &str = "  ";
+const COLUMN_GAP: &str = "  ";
 
-/// A piece of text with a meaning that a colour can show.
+/// One line of styled text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Cell {
     text: String,
@@ -35,33 +35,31 @@ impl Tone {
 }
 
 impl Cell {
-    /// Without a colour.
     pub(crate) fn plain(text: impl ToString) -> Self {
         Cell::of(text, Tone::Plain)
     }
 
-    /// As it should be.
+    /// Green text, for a healthy state.
     pub(crate) fn good(text: impl ToString) -> Self {
         Cell::of(text, Tone::Good)
     }
 
-    /// Not as it should be.
+    /// Red text, for a problem.
     pub(crate) fn bad(text: impl ToString) -> Self {
         Cell::of(text, Tone::Bad)
     }
 
-    /// Of less interest.
     pub(crate) fn dim(text: impl ToString) -> Self {
         Cell::of(text, Tone::Dim)
     }
 
-    /// Of more interest.
+    /// Bold text.
     pub(crate) fn strong(text: impl ToString) -> Self {
         Cell::of(text, Tone::Strong)
     }
 
-    /// The value, or `-` where there is none.
-    pub(crate) fn some(value: Option<impl ToString>) -> Self {
+    /// The value, or `-` if it is `None`.
+    pub(crate) fn or_dash(value: Option<impl ToString>) -> Self {
         value.map_or_else(|| Cell::dim("-"), Cell::plain)
     }
 
@@ -71,7 +69,7 @@ impl Cell {
     }
 
     fn of(text: impl ToString, tone: Tone) -> Self {
-        // A cell is one line, whatever a name or a value holds; no terminal is told anything by it.
+        // Escape control characters, so that data can neither break the line nor inject terminal escape sequences.
         let safe = |letter: char| {
             if letter.is_control() {
                 letter.escape_default().to_string()
@@ -86,14 +84,14 @@ impl Cell {
     }
 }
 
-/// What a command shows to people.
+/// The lines of a command's human-readable output.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     lines: Vec<String>,
 }
 
 impl Page {
-    /// A title; a blank line stands before it, unless it is the first.
+    /// Adds a heading, after a blank line unless it is at the top.
     pub(crate) fn heading(&mut self, text: &str) {
         if !self.lines.is_empty() {
             self.lines.push(String::new());
@@ -101,25 +99,26 @@ impl Page {
         self.lines.push(paint(text, Tone::Strong));
     }
 
-    /// Names and values, one a line.
-    pub(crate) fn facts(&mut self, facts: impl IntoIterator<Item = (&'static str, Cell)>) {
-        let facts: Vec<_> = facts.into_iter().collect();
-        let width = facts.iter().map(|(name, _)| name.width()).max().unwrap_or(0);
-        for (name, cell) in facts {
+    /// Adds aligned name-value pairs, one per line.
+    pub(crate) fn fields(&mut self, fields: impl IntoIterator<Item = (&'static str, Cell)>) {
+        let fields: Vec<_> = fields.into_iter().collect();
+        let width = fields.iter().map(|(name, _)| name.width()).max().unwrap_or(0);
+        for (name, cell) in fields {
             let name = paint(&format!("{name:width$}"), Tone::Dim);
-            self.lines.push(format!("{name}{GAP}{}", paint(&cell.text, cell.tone)));
+            self.lines
+                .push(format!("{name}{COLUMN_GAP}{}", paint(&cell.text, cell.tone)));
         }
     }
 
-    /// A table. A column whose name begins with `>` is aligned to the right. Nothing at all without rows.
+    /// Adds a table, unless it has no rows. A column whose name starts with `>` is right-aligned.
     pub(crate) fn table(&mut self, columns: &[&str], rows: Vec<Vec<Cell>>) {
         if rows.is_empty() {
             return;
         }
         let names: Vec<&str> = columns.iter().map(|name| name.trim_start_matches('>')).collect();
         let widths: Vec<usize> = (names.iter().enumerate())
-            .map(|(place, name)| {
-                let cells = rows.iter().filter_map(|row| row.get(place));
+            .map(|(index, name)| {
+                let cells = rows.iter().filter_map(|row| row.get(index));
                 cells.map(|cell| cell.text.width()).max().unwrap_or(0).max(name.width())
             })
             .collect();
@@ -129,30 +128,29 @@ impl Page {
             .collect();
         for row in std::iter::once(head).chain(rows) {
             let mut line = String::new();
-            for (place, cell) in row.iter().enumerate() {
-                let width = widths.get(place).copied().unwrap_or(0);
+            for (index, cell) in row.iter().enumerate() {
+                let width = widths.get(index).copied().unwrap_or(0);
                 let pad = " ".repeat(width.saturating_sub(cell.text.width()));
                 let text = paint(&cell.text, cell.tone);
-                let is_last = place + 1 == row.len();
-                match columns.get(place).is_some_and(|name| name.starts_with('>')) {
+                let is_last = index + 1 == row.len();
+                match columns.get(index).is_some_and(|name| name.starts_with('>')) {
                     true => line += &format!("{pad}{text}"),
                     false if is_last => line += &text,
                     false => line += &format!("{text}{pad}"),
                 }
                 if !is_last {
-                    line += GAP;
+                    line += COLUMN_GAP;
                 }
             }
             self.lines.push(line);
         }
     }
 
-    /// A line of text.
     pub(crate) fn line(&mut self, cell: Cell) {
         self.lines.push(paint(&cell.text, cell.tone));
     }
 
-    /// A heading and its lines; nothing at all without lines.
+    /// Adds a heading and its lines, unless there are no lines.
     pub(crate) fn section(&mut self, heading: &str, lines: &[String], cell: fn(String) -> Cell) {
         if !lines.is_empty() {
             self.heading(heading);
@@ -160,7 +158,6 @@ impl Page {
         lines.iter().for_each(|line| self.line(cell(line.clone())));
     }
 
-    /// All of it.
     pub(super) fn render(self) -> String {
         self.lines.into_iter().map(|line| line + "\n").collect()
     }

@@ -3,19 +3,19 @@ use serde::Serialize;
 use super::{Cell, Color, Format, OutputArgs, Page, Report, human_bytes};
 
 #[derive(Serialize)]
-struct Two {
+struct TestRow {
     name: &'static str,
     count: u64,
     nothing: Option<u8>,
 }
 
 #[derive(Serialize)]
-struct Rows(Vec<Two>);
+struct Rows(Vec<TestRow>);
 
 impl Report for Rows {
     fn draw(&self, page: &mut Page) {
         page.heading("rows");
-        let row = |two: &Two| vec![Cell::good(two.name), Cell::plain(two.count), Cell::some(two.nothing)];
+        let row = |it: &TestRow| vec![Cell::good(it.name), Cell::plain(it.count), Cell::or_dash(it.nothing)];
         page.table(&["name", ">count", "nothing"], self.0.iter().map(row).collect());
     }
 }
@@ -26,12 +26,12 @@ fn rendered(output: Format) -> String {
         color: Color::Never,
     };
     let rows = Rows(vec![
-        Two {
+        TestRow {
             name: "a: \"b\"\n\u{1b}[31m",
             count: 1000,
             nothing: None,
         },
-        Two {
+        TestRow {
             name: "größe",
             count: 7,
             nothing: Some(1),
@@ -40,13 +40,13 @@ fn rendered(output: Format) -> String {
     args.render(&rows).unwrap()
 }
 
-fn plain(text: &str) -> String {
+fn strip_colors(text: &str) -> String {
     anstream::adapter::strip_str(text).to_string()
 }
 
 #[test]
-fn a_table_has_columns_and_no_control_characters() {
-    let text = plain(&rendered(Format::Table));
+fn table_aligns_columns_and_escapes_control_characters() {
+    let text = strip_colors(&rendered(Format::Table));
     let lines: Vec<&str> = text.lines().collect();
     let expected = [
         "rows",
@@ -58,7 +58,7 @@ fn a_table_has_columns_and_no_control_characters() {
 }
 
 #[test]
-fn programs_get_the_value() {
+fn json_and_yaml_keep_original_values() {
     let json: serde_json::Value = serde_json::from_str(&rendered(Format::Json)).unwrap();
     assert_eq!(json[0]["name"], "a: \"b\"\n\u{1b}[31m");
     assert_eq!(
@@ -73,7 +73,7 @@ fn programs_get_the_value() {
 }
 
 #[test]
-fn bytes_for_people() {
+fn formats_sizes_with_binary_units() {
     assert_eq!(
         [0, 1023, 1024, 1_572_864].map(human_bytes),
         ["0 B", "1023 B", "1.0 KiB", "1.5 MiB"]

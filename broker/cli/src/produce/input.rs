@@ -1,4 +1,4 @@
-//! Standard input as records, read on a thread of its own.
+//! Parses standard input into records, on a dedicated thread.
 
 mod delimited;
 
@@ -12,14 +12,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::key_fields::KeyFields;
 use crate::escapes::Delimiter;
-use crate::output::counted;
+use crate::output::plural;
 use crate::record_json;
 use crate::time::now_ms;
 use client::produce::NewRecord;
-use delimited::Delimited;
+use delimited::Splitter;
 
-/// Bytes read at once.
-const CHUNK_BYTES: usize = 256 << 10;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 const SOURCE: &str = "standard input";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -32,11 +31,10 @@ pub(super) enum InputFormat {
     Csv,
 }
 
-/// How bytes become records.
 #[derive(Debug)]
 pub(super) struct InputOptions {
-    pub(super) form: InputFormat,
-    /// `None`: a text, a record a line.
+    pub(super) format: InputFormat,
+    /// `None` means text, with one record per line.
     pub(super) delimiter: Option<Delimiter>,
     pub(super) key_delimiter: Option<Delimiter>,
     pub(super) key: Option<Bytes>,
@@ -46,28 +44,28 @@ pub(super) struct InputOptions {
     pub(super) partition: Option<i32>,
 }
 
-/// What is to be told of an input that was read to its end.
+/// Warnings to print after the whole input has been read.
 pub(super) type Notes = Vec<String>;
 
-/// Records out of a stream of bytes.
+/// Parses a byte stream into records.
 #[derive(Debug)]
 pub(super) struct Input {
     options: InputOptions,
     limit: RecordLimit,
-    /// Records so far, the lines that are none included.
+    /// The number of the current record, counting skipped lines.
     count: u64,
-    /// The first record of a text that is no UTF-8.
+    /// The number of the first text record that is not UTF-8.
     not_utf_8: Option<u64>,
-    /// The first record that has no key though others have one before a delimiter, and how many there are.
+    /// The number of the first record without the key delimiter, and the count of such records.
     without_key: Option<(u64, u64)>,
-    /// No row with anything in it has come yet.
+    /// No non-empty CSV row has been read yet.
     is_first_row: bool,
-    /// The first row names the columns.
-    has_names: bool,
+    /// The first CSV row is a header.
+    has_header: bool,
 }
 
 impl Input {
-    /// Reads standard input to its end. What comes back says whether that went well; it is told when the records end.
+    /// Spawns the thread that reads standard input. Its result is available by the time `sender` closes.
     pub(super) fn start(
         options: InputOptions,
         sender: mpsc::Sender<Vec<NewRecord>>,
@@ -75,7 +73,7 @@ impl Input {
         let (done, result) = oneshot::channel();
         std::thread::spawn(move || {
             let outcome = Input::new(options, RecordLimit::default()).read(io::stdin().lock(), &sender);
-            // Before the records end, so that it is there when they have.
+            // Send the result before closing the record channel.
             let _ = done.send(outcome);
             drop(sender);
         });
@@ -90,16 +88,16 @@ impl Input {
             not_utf_8: None,
             without_key: None,
             is_first_row: true,
-            has_names: false,
+            has_header: false,
         }
     }
 
     fn read(mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<Notes, String> {
         match self.options.delimiter.clone() {
-            _ if self.options.form == InputFormat::Csv => self.read_rows(TextReader::new(source), sender)?,
-            None if self.options.form == InputFormat::Json => self.read_objects(TextReader::new(source), sender)?,
-            None => self.read_pieces(Delimited::new(None, self.limit), TextReader::new(source), sender)?,
-            delimiter => self.read_pieces(Delimited::new(delimiter, self.limit), source, sender)?,
+            _ if self.options.format == InputFormat::Csv => self.read_csv(TextReader::new(source), sender)?,
+            None if self.options.format == InputFormat::Json => self.read_json(TextReader::new(source), sender)?,
+            None => self.read_delimited(Splitter::new(None, self.limit), TextReader::new(source), sender)?,
+            delimiter => self.read_delimited(Splitter::new(delimiter, self.limit), source, sender)?,
         }
         Ok(self.notes())
     }
@@ -121,59 +119,59 @@ impl Input {
                 "record {record} of standard input does not contain the --key-delimiter and was sent without a key{more}"
             )
         });
-        let names = self.has_names.then(|| {
+        let names = self.has_header.then(|| {
             "the first row of standard input is a header, but was sent as a record; skip it with `tail -n +2`"
                 .to_owned()
         });
         not_utf_8.into_iter().chain(without_key).chain(names).collect()
     }
 
-    fn read_rows(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
+    fn read_csv(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
         let separator = self.options.key_delimiter.as_ref().map_or(b',', |it| it.0[0]);
         let mut rows = Rows::new(separator, SOURCE).with_limit(self.limit);
-        each_chunk(source, sender, |chunk, records| {
-            let mut whole = Vec::new();
-            let outcome = rows.push(chunk, &mut whole);
-            for (_, row) in whole {
-                records.extend(self.row(row)?);
+        for_each_chunk(source, sender, |chunk, records| {
+            let mut complete = Vec::new();
+            let outcome = rows.push(chunk, &mut complete);
+            for (_, row) in complete {
+                records.extend(self.parse_csv_row(row)?);
             }
             outcome
         })
     }
 
-    fn read_objects(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
+    fn read_json(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
         let mut objects = Objects::new(SOURCE).with_limit(self.limit);
-        each_chunk(source, sender, |chunk, records| {
+        for_each_chunk(source, sender, |chunk, records| {
             for (_, object) in objects.push(chunk)? {
-                records.extend(self.piece(object)?);
+                records.extend(self.parse_record(object)?);
             }
             Ok(())
         })
     }
 
-    fn read_pieces(
+    fn read_delimited(
         &mut self,
-        mut pieces: Delimited,
+        mut splitter: Splitter,
         source: impl Read,
         sender: &mpsc::Sender<Vec<NewRecord>>,
     ) -> Result<(), String> {
-        each_chunk(source, sender, |chunk, records| {
-            for piece in pieces.push(chunk)? {
-                records.extend(self.piece(piece)?);
+        for_each_chunk(source, sender, |chunk, records| {
+            for piece in splitter.push(chunk)? {
+                records.extend(self.parse_record(piece)?);
             }
             if chunk.is_empty()
-                && let Some(last) = pieces.finish()?
+                && let Some(last) = splitter.finish()?
             {
-                records.extend(self.piece(last)?);
+                records.extend(self.parse_record(last)?);
             }
             Ok(())
         })
     }
 
-    fn piece(&mut self, bytes: Bytes) -> Result<Option<NewRecord>, String> {
+    fn parse_record(&mut self, bytes: Bytes) -> Result<Option<NewRecord>, String> {
         self.count += 1;
-        if self.options.form == InputFormat::Json {
-            return self.json(&bytes);
+        if self.options.format == InputFormat::Json {
+            return self.parse_json(&bytes);
         }
         if let Some(fields) = &self.options.key_fields {
             if bytes.trim_ascii().is_empty() {
@@ -184,12 +182,12 @@ impl Input {
         }
         let is_text = self.options.delimiter.is_none();
         if is_text {
-            self.look_at(&bytes);
+            self.check_utf8(&bytes);
         }
         let Some(key_delimiter) = &self.options.key_delimiter else {
             return Ok(Some(self.record(self.options.key.clone(), bytes)));
         };
-        // Where records have keys, an empty line is none: it stands between the parts of a text, or at its end.
+        // With a key delimiter, blank lines are not records.
         if is_text && bytes.trim_ascii().is_empty() {
             return Ok(None);
         }
@@ -197,7 +195,7 @@ impl Input {
             self.without_key.get_or_insert((self.count, 0)).1 += 1;
             return Ok(Some(self.record(None, bytes)));
         };
-        if is_text && is_quoted_behind(&bytes, at, key_delimiter) {
+        if is_text && is_in_quoted_key(&bytes, at, key_delimiter) {
             return Err(format!(
                 "record {} of standard input has the key delimiter inside quotes, which text input does not interpret: use --input \
                  csv, or another delimiter",
@@ -210,18 +208,18 @@ impl Input {
 
     fn key_from(&self, fields: &KeyFields, value: Option<&[u8]>) -> Result<Bytes, String> {
         let key = value.map_or_else(|| Err("the value is null".to_owned()), |value| fields.key_of(value));
-        let is_line = self.options.form == InputFormat::Text && self.options.delimiter.is_none();
+        let is_line = self.options.format == InputFormat::Text && self.options.delimiter.is_none();
         let unit = if is_line { "line" } else { "record" };
         key.map_err(|problem| format!("{unit} {} of {SOURCE} has no usable --key-field: {problem}", self.count))
     }
 
-    fn look_at(&mut self, text: &[u8]) {
+    fn check_utf8(&mut self, text: &[u8]) {
         if self.not_utf_8.is_none() && std::str::from_utf8(text).is_err() {
             self.not_utf_8 = Some(self.count);
         }
     }
 
-    fn json(&self, bytes: &[u8]) -> Result<Option<NewRecord>, String> {
+    fn parse_json(&self, bytes: &[u8]) -> Result<Option<NewRecord>, String> {
         if bytes.trim_ascii().is_empty() {
             return Ok(None);
         }
@@ -239,18 +237,18 @@ impl Input {
         Ok(Some(record))
     }
 
-    fn row(&mut self, row: Vec<Bytes>) -> Result<Option<NewRecord>, String> {
+    fn parse_csv_row(&mut self, row: Vec<Bytes>) -> Result<Option<NewRecord>, String> {
         self.count += 1;
-        // Spreadsheets write rows of empty cells, and Excel begins with `sep=` and its separator.
+        // Skip the empty rows that spreadsheets write, and Excel's leading `sep=` line.
         let is_separator = self.count == 1 && row.first().is_some_and(|first| first.as_ref() == b"sep=");
         if is_separator || row.iter().all(|field| field.trim_ascii().is_empty()) {
             return Ok(None);
         }
-        row.iter().for_each(|field| self.look_at(field));
+        row.iter().for_each(|field| self.check_utf8(field));
         if std::mem::take(&mut self.is_first_row) {
-            self.check_first(&row)?;
+            self.check_first_row(&row)?;
         }
-        let fields = counted(row.len() as u64, "field");
+        let fields = plural(row.len() as u64, "field");
         match <[Bytes; 2]>::try_from(row) {
             Ok([key, value]) => Ok(Some(self.record(Some(key), value))),
             Err(_) => Err(format!(
@@ -261,8 +259,8 @@ impl Input {
         }
     }
 
-    /// Where commas are for decimals, rows have other separators, and would be split at the wrong place.
-    fn check_first(&mut self, row: &[Bytes]) -> Result<(), String> {
+    /// Detects a header, and rejects an ambiguous separator: locales with decimal commas separate fields by `;` or tab.
+    fn check_first_row(&mut self, row: &[Bytes]) -> Result<(), String> {
         let [key, value] = row else { return Ok(()) };
         let other = [(b';', "';'"), (b'\t', "'\\t'")]
             .into_iter()
@@ -274,7 +272,7 @@ impl Input {
                 self.count
             ));
         }
-        self.has_names = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
+        self.has_header = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
         Ok(())
     }
 
@@ -290,13 +288,13 @@ impl Input {
     }
 }
 
-/// Gives the source piece by piece, an empty piece at its end, and sends the records that each made whole.
-fn each_chunk(
+/// Calls `parse` for each chunk of `source`, then with an empty chunk at EOF, and sends the completed records.
+fn for_each_chunk(
     mut source: impl Read,
     sender: &mpsc::Sender<Vec<NewRecord>>,
-    mut take: impl FnMut(&[u8], &mut Vec<NewRecord>) -> Result<(), String>,
+    mut parse: impl FnMut(&[u8], &mut Vec<NewRecord>) -> Result<(), String>,
 ) -> Result<(), String> {
-    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut chunk = vec![0; READ_BUFFER_BYTES];
     loop {
         let read = match source.read(&mut chunk) {
             Ok(read) => read,
@@ -304,8 +302,8 @@ fn each_chunk(
             Err(problem) => return Err(format!("cannot read standard input: {problem}")),
         };
         let mut records = Vec::new();
-        let outcome = take(&chunk[..read], &mut records);
-        // A producer that has failed takes no more.
+        let outcome = parse(&chunk[..read], &mut records);
+        // The producer has failed, and reports its own error.
         if !records.is_empty() && sender.blocking_send(records).is_err() {
             return Ok(());
         }
@@ -316,8 +314,8 @@ fn each_chunk(
     }
 }
 
-/// Whether a delimiter at `at` stands in a quoted key as spreadsheets write it: `"a,b",c`.
-fn is_quoted_behind(line: &[u8], at: usize, delimiter: &Delimiter) -> bool {
+/// Whether the delimiter at `at` is inside a CSV-quoted key, as in `"a,b",c`.
+fn is_in_quoted_key(line: &[u8], at: usize, delimiter: &Delimiter) -> bool {
     let Some(key) = line.strip_prefix(b"\"") else {
         return false;
     };

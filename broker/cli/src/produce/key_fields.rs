@@ -20,7 +20,7 @@ pub(super) struct KeyFields {
 }
 
 impl KeyFields {
-    /// `None` without paths.
+    /// Returns `None` if `paths` is empty.
     pub(super) async fn for_topic(
         cluster: &Cluster,
         topic: &str,
@@ -44,7 +44,7 @@ impl KeyFields {
         }))
     }
 
-    /// The key for a value, or why it has none.
+    /// Builds the key from a JSON value.
     pub(super) fn key_of(&self, value: &[u8]) -> Result<Bytes, String> {
         let message = |error: model::Error| error.to_string();
         Picker::new([]).pick(value).map_err(message)?;
@@ -57,7 +57,8 @@ impl KeyFields {
     }
 }
 
-/// The contents of a string, or a number as it is written. If an object repeats a name, the last one counts, as in queries.
+/// Returns a string field's contents, or a number's literal text. If a name is duplicated, the last one wins, as in
+/// queries.
 fn field_text<'a>(object: &'a str, path: &FieldPath) -> Result<Cow<'a, str>, String> {
     let mut value = object;
     for name in path.names() {

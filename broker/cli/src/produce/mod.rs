@@ -1,4 +1,4 @@
-//! `weir produce`: records from standard input.
+//! `weir produce`: sends records from standard input.
 
 mod input;
 mod key_fields;
@@ -28,11 +28,10 @@ use input::{Input, InputFormat, InputOptions};
 use key_fields::KeyFields;
 use summary::Report;
 
-/// Pieces of the input that wait to be taken.
-const INPUT_QUEUE: usize = 4;
-/// How long a topic that the broker makes may take to appear.
+const MAX_QUEUED_CHUNKS: usize = 4;
+/// Bounds the wait for an auto-created topic to get leaders.
 const CREATE_ATTEMPTS: u32 = 50;
-const CREATE_PAUSE: Duration = Duration::from_millis(100);
+const CREATE_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Arguments of `weir produce`.
 #[derive(Debug, Args)]
@@ -127,7 +126,6 @@ enum AcksName {
 }
 
 impl CodecName {
-    /// The codec of that name.
     pub(super) fn codec(self) -> Codec {
         match self {
             CodecName::None => Codec::None,
@@ -138,7 +136,7 @@ impl CodecName {
         }
     }
 
-    /// The levels that it has, as in Kafka.
+    /// The valid compression levels, as in Kafka.
     fn levels(self) -> Option<RangeInclusive<i32>> {
         match self {
             CodecName::None | CodecName::Snappy => None,
@@ -150,7 +148,7 @@ impl CodecName {
 }
 
 impl ProduceArgs {
-    /// A level that would have no effect, or another one, is a slip.
+    /// Rejects a compression level that the codec would ignore or clamp.
     fn check_level(&self) -> Result<(), ToolError> {
         let Some(level) = self.compression_level else {
             return Ok(());
@@ -170,7 +168,7 @@ impl ProduceArgs {
         }
     }
 
-    fn producer_options(&self, place: Partitioner) -> ProducerOptions {
+    fn producer_options(&self, partitioner: Partitioner) -> ProducerOptions {
         ProducerOptions {
             acks: match self.acks {
                 AcksName::All => Acks::All,
@@ -181,9 +179,9 @@ impl ProduceArgs {
             level: self.compression_level,
             batch_bytes: self.batch_bytes as usize,
             linger: Duration::from_millis(self.linger_ms),
-            // Only what is durable once can be told from what came twice.
+            // Idempotence requires acks=all.
             idempotent: self.acks == AcksName::All && !self.no_idempotence,
-            place,
+            place: partitioner,
         }
     }
 
@@ -193,7 +191,7 @@ impl ProduceArgs {
             None => (text.clone(), None),
         };
         InputOptions {
-            form: self.input,
+            format: self.input,
             delimiter: self.delimiter.clone(),
             key_delimiter: self.key_delimiter.clone(),
             key: self.key.clone().map(Into::into),
@@ -205,7 +203,6 @@ impl ProduceArgs {
     }
 }
 
-/// Runs `weir produce`.
 pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
     args.check_level()?;
     if args.input == InputFormat::Json && (args.key.is_some() || args.key_delimiter.is_some() || args.null) {
@@ -226,17 +223,17 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
     }
     block_on(async {
         let cluster = args.cluster.connect().await?;
-        let topic = look_up(&cluster, &args.topic, args.create).await?;
+        let topic = find_or_create_topic(&cluster, &args.topic, args.create).await?;
         if let Some(partition) = args.partition {
             check_partition(&topic, partition)?;
         }
-        let place = match args.partition {
-            None if topic.partitions.len() > 1 => place(&cluster, &args.topic).await,
+        let partitioner = match args.partition {
+            None if topic.partitions.len() > 1 => topic_partitioner(&cluster, &args.topic).await,
             _ => partition_of,
         };
         let key_fields = KeyFields::for_topic(&cluster, &args.topic, &args.key_fields).await?;
-        let mut producer = Producer::new(cluster, &topic, args.producer_options(place)).await?;
-        let (sender, mut records) = mpsc::channel(INPUT_QUEUE);
+        let mut producer = Producer::new(cluster, &topic, args.producer_options(partitioner)).await?;
+        let (sender, mut records) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let reader = Input::start(args.input_options(key_fields), sender);
         let progress = Progress::records(None, !args.quiet && !std::io::stdin().is_terminal());
         let sent = producer
@@ -246,17 +243,17 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
         let written = Report::new(&args.topic, producer.written());
         let with_count =
             |message: String| ToolError::Failed(format!("{message}\n  written before the error: {}", written.line()));
-        // What came before the trouble with the input was sent.
-        let ended = match sent {
+        // Records read before an input error have been sent.
+        let result = match sent {
             Ok(_) => reader.await.unwrap_or(Ok(Vec::new())).map_err(with_count),
             Err(problem) => Err(with_count(explain(&problem))),
         };
         match args.output {
             Some(format) => OutputArgs::of(format).show(&written)?,
-            None if !args.quiet && ended.is_ok() => written.tell(),
+            None if !args.quiet && result.is_ok() => written.print_stderr(),
             None => {}
         }
-        for note in ended? {
+        for note in result? {
             eprintln!("weir: {note}");
         }
         Ok(())
@@ -266,9 +263,9 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
 /// Maps a key and a partition count to a partition.
 type Partitioner = fn(&[u8], usize) -> usize;
 
-/// Where the keys of a topic go: a table of Weir's says it.
-async fn place(cluster: &Cluster, topic: &str) -> Partitioner {
-    // Who may not see the settings can write all the same.
+/// Returns the partitioner that the topic's `kv.partitioner` selects, or murmur2.
+async fn topic_partitioner(cluster: &Cluster, topic: &str) -> Partitioner {
+    // Producing must work without permission to read the settings.
     let partitioner = topic_setting(cluster, topic, "kv.partitioner").await;
     match partitioner.unwrap_or_default().and_then(|name| name.parse().ok()) {
         Some(KeyPartitioner::Crc32) => |key, count| KeyPartitioner::Crc32.partition(key, count as i32) as usize,
@@ -277,7 +274,7 @@ async fn place(cluster: &Cluster, topic: &str) -> Partitioner {
     }
 }
 
-async fn look_up(cluster: &Cluster, name: &str, create: bool) -> Result<Topic, ToolError> {
+async fn find_or_create_topic(cluster: &Cluster, name: &str, create: bool) -> Result<Topic, ToolError> {
     if !create {
         return existing_topic(cluster, name).await;
     }
@@ -288,7 +285,7 @@ async fn look_up(cluster: &Cluster, name: &str, create: bool) -> Result<Topic, T
             Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
             Err(problem) => return Err(problem.into()),
         }
-        tokio::time::sleep(CREATE_PAUSE).await;
+        tokio::time::sleep(CREATE_BACKOFF).await;
     }
     Err(unknown_topic(cluster, name).await)
 }

@@ -5,13 +5,12 @@ use std::io::Write;
 
 use serde::Serialize;
 
-use crate::output::{self, Cell, Page, Table, counted};
+use crate::output::{self, Cell, Page, Table, plural};
 use client::produce::Written;
 
-/// Partitions that a line names.
-const MAX_NAMED: usize = 5;
+const MAX_SHOWN: usize = 5;
 
-/// What a command has written, by partition.
+/// The records produced to each partition.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct Report(Vec<Partition>);
@@ -21,7 +20,7 @@ struct Partition {
     topic: String,
     partition: i32,
     records: u64,
-    /// The offset of the first; absent where the broker did not tell, as with --acks 0.
+    /// `None` if the broker returned no offsets, as with --acks 0.
     first_offset: Option<i64>,
     last_offset: Option<i64>,
 }
@@ -38,27 +37,27 @@ impl Report {
         Report(written.iter().map(partition).collect())
     }
 
-    /// In a line: `3 records: t-0 at offset 7, t-1 at offsets 0 to 1`.
+    /// A one-line summary: `3 records: t-0 at offset 7, t-1 at offsets 0 to 1`.
     pub(super) fn line(&self) -> String {
-        let count = counted(self.0.iter().map(|it| it.records).sum(), "record");
+        let count = plural(self.0.iter().map(|it| it.records).sum(), "record");
         if self.0.is_empty() {
             return count;
         }
-        let mut places: Vec<String> = self.0.iter().take(MAX_NAMED).map(Partition::place).collect();
-        if self.0.len() > MAX_NAMED {
-            places.push(format!("{} more partitions", self.0.len() - MAX_NAMED));
+        let mut parts: Vec<String> = self.0.iter().take(MAX_SHOWN).map(Partition::describe).collect();
+        if self.0.len() > MAX_SHOWN {
+            parts.push(format!("{} more partitions", self.0.len() - MAX_SHOWN));
         }
-        format!("{count}: {}", places.join(", "))
+        format!("{count}: {}", parts.join(", "))
     }
 
-    /// Says it on standard error; nobody may be reading.
-    pub(super) fn tell(&self) {
+    /// Ignores errors, because stderr may be closed.
+    pub(super) fn print_stderr(&self) {
         let _ = writeln!(std::io::stderr(), "{}", self.line());
     }
 }
 
 impl Partition {
-    fn place(&self) -> String {
+    fn describe(&self) -> String {
         let Partition { topic, partition, .. } = self;
         match (self.first_offset, self.last_offset) {
             (Some(first), Some(last)) if first == last => format!("{topic}-{partition} at offset {first}"),
@@ -74,8 +73,8 @@ impl output::Report for Report {
             .column("topic", |it| Cell::strong(&it.topic))
             .column(">partition", |it| Cell::plain(it.partition))
             .column(">records", |it| Cell::plain(it.records))
-            .column(">first", |it| Cell::some(it.first_offset))
-            .column(">last", |it| Cell::some(it.last_offset))
+            .column(">first", |it| Cell::or_dash(it.first_offset))
+            .column(">last", |it| Cell::or_dash(it.last_offset))
             .draw(page);
     }
 }
@@ -85,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_where() {
+    fn summary_lists_partitions_and_offsets() {
         let written = |records, offsets| Written { records, offsets };
         let line = |all: &[(i32, Written)]| Report::new("t", &all.iter().copied().collect()).line();
         assert_eq!(line(&[]), "0 records");

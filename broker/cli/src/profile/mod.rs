@@ -1,4 +1,4 @@
-//! `weir profile …`: clusters by a name, with their settings.
+//! `weir profile`: named connection settings.
 
 mod store;
 
@@ -91,7 +91,7 @@ impl Report for Vec<ProfileEntry> {
         Table::of(self)
             .column("profile", |it| Cell::strong(&it.name))
             .column("brokers", |it| Cell::plain(it.bootstrap_server.join(",")))
-            .column(">timeout", |it| Cell::some(it.timeout))
+            .column(">timeout", |it| Cell::or_dash(it.timeout))
             .column("state", |it| match it.current {
                 true => Cell::good("in use"),
                 false => Cell::plain(""),
@@ -100,7 +100,6 @@ impl Report for Vec<ProfileEntry> {
     }
 }
 
-/// Runs `weir profile …`.
 pub(super) fn run(args: &ProfileArgs) -> Result<(), ToolError> {
     let mut all = Profiles::read()?;
     match &args.command {
@@ -131,14 +130,14 @@ fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
             args.name
         )));
     }
-    let from_anywhere = |file: &PathBuf| {
+    let absolute_path = |file: &PathBuf| {
         CommandConfig::read(file)?;
         std::path::absolute(file).map_err(|problem| ToolError::Failed(format!("{}: {problem}", file.display())))
     };
     let profile = Profile {
         bootstrap_server: args.bootstrap_server.iter().map(HostPort::to_string).collect(),
         timeout: args.timeout,
-        command_config: args.command_config.as_ref().map(from_anywhere).transpose()?,
+        command_config: args.command_config.as_ref().map(absolute_path).transpose()?,
     };
     all.profiles.insert(args.name.clone(), profile);
     Ok(())
@@ -155,7 +154,7 @@ fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
     });
     let listed: Vec<_> = listed.collect();
     if listed.is_empty() {
-        output.tell("no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`");
+        output.note("no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`");
     }
     output.show(&listed)
 }

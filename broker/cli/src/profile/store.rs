@@ -1,6 +1,6 @@
-//! The file of named clusters: TOML that people may write themselves.
+//! The profiles file, in TOML so that users can edit it.
 //!
-//! Invariant: the file is replaced as a whole; one that cannot be read is never written over.
+//! Invariant: the file is replaced atomically, and an unreadable file is never overwritten.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,33 +10,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{ToolError, did_you_mean};
 
-/// The named clusters.
+/// The contents of `profiles.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Profiles {
-    /// The one that is taken where none is named.
+    /// The name of the default profile.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
-    /// All of them, by name.
     pub profiles: BTreeMap<String, Profile>,
 }
 
-/// A cluster and how to talk to it.
+/// The connection settings for one cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profile {
-    /// Brokers to ask first, as HOST:PORT.
+    /// Bootstrap brokers, as HOST:PORT.
     pub bootstrap_server: Vec<String>,
-    /// How long anything may take, in seconds.
+    /// The timeout of each operation, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<u64>,
-    /// The file with a client's properties.
+    /// The path of a Kafka client properties file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command_config: Option<PathBuf>,
 }
 
 impl Profiles {
-    /// One of them.
+    /// Returns a profile, or an error that suggests a similar name.
     pub(crate) fn get(&self, name: &str) -> Result<&Profile, ToolError> {
         self.profiles.get(name).ok_or_else(|| {
             let near = did_you_mean(name, self.profiles.keys().map(String::as_str));
@@ -47,7 +46,7 @@ impl Profiles {
         })
     }
 
-    /// Reads the file; none is as good as an empty one.
+    /// Reads the profiles file. A missing file counts as empty.
     pub(crate) fn read() -> Result<Self, ToolError> {
         match path(&|name| std::env::var(name).ok()) {
             Some(path) => Profiles::read_from(&path),
@@ -55,7 +54,6 @@ impl Profiles {
         }
     }
 
-    /// Replaces the file; says where it is.
     pub(super) fn write(&self) -> Result<(), ToolError> {
         let path = path(&|name| std::env::var(name).ok());
         let path = path.ok_or_else(|| {
@@ -83,16 +81,16 @@ impl Profiles {
             ToolError::Failed(format!("cannot write the profiles to {}: {problem}", path.display()))
         };
         let text = toml::to_string(self).map_err(|problem| failed(&problem))?;
-        let beside = path.with_extension(format!("toml.{}", std::process::id()));
+        let temp = path.with_extension(format!("toml.{}", std::process::id()));
         let written = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         let written = written
-            .and_then(|()| std::fs::write(&beside, text))
-            .and_then(|()| std::fs::rename(&beside, path));
+            .and_then(|()| std::fs::write(&temp, text))
+            .and_then(|()| std::fs::rename(&temp, path));
         written.map_err(|problem| failed(&problem))
     }
 }
 
-/// `weir/profiles.toml` in the user's configuration, as XDG has it. A path that is not absolute does not count.
+/// Returns `weir/profiles.toml` in the XDG config directory. Variables with relative paths are ignored.
 fn path(variable: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let dir = |name| variable(name).map(PathBuf::from).filter(|dir| dir.is_absolute());
     let config = dir("XDG_CONFIG_HOME").or_else(|| Some(dir("HOME")?.join(".config")))?;
@@ -104,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_where_xdg_has_it() {
+    fn path_follows_xdg_config_home() {
         let of = |xdg: Option<&str>, home: Option<&str>| {
             path(&|name| match name {
                 "HOME" => home.map(str::to_owned),
@@ -119,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_and_nothing_else_is_guessed() {
+    fn profiles_round_trip_and_invalid_files_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("weir/profiles.toml");
         assert_eq!(Profiles::read_from(&path).unwrap(), Profiles::default());

@@ -1,4 +1,4 @@
-//! Whom a quota is for, as the command line says it.
+//! The options that select a quota entity.
 
 use clap::Args;
 use client::admin::QuotaEntity;
@@ -7,7 +7,7 @@ use security::quota::{CLIENT_ID, IP, USER};
 use crate::error::ToolError;
 
 const HEADING: &str = "Quota entity";
-const OF_CLIENTS: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
+const CLIENT_FLAGS: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
 
 #[derive(Debug, Args)]
 pub(super) struct EntityArgs {
@@ -24,15 +24,15 @@ pub(super) struct EntityArgs {
     #[arg(long, conflicts_with = "client_id", help_heading = HEADING)]
     default_client_id: bool,
     /// IP address
-    #[arg(long, value_name = "ADDRESS", conflicts_with_all = OF_CLIENTS, help_heading = HEADING)]
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = CLIENT_FLAGS, help_heading = HEADING)]
     ip: Option<String>,
     /// Default for IP addresses without their own quota
-    #[arg(long, conflicts_with = "ip", conflicts_with_all = OF_CLIENTS, help_heading = HEADING)]
+    #[arg(long, conflicts_with = "ip", conflicts_with_all = CLIENT_FLAGS, help_heading = HEADING)]
     default_ip: bool,
 }
 
 impl EntityArgs {
-    /// What was named, which may be nothing.
+    /// Returns the selected entity, which may be empty.
     pub(super) fn parts(&self) -> QuotaEntity {
         let all = [
             (USER, &self.user, self.default_user),

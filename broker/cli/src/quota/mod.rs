@@ -12,8 +12,7 @@ use super::output::OutputArgs;
 use entity::EntityArgs;
 use report::QuotaList;
 
-/// What may stand behind a number of bytes.
-const UNITS: [(&str, f64); 6] = [
+const BYTE_UNITS: [(&str, f64); 6] = [
     ("kB", 1e3),
     ("MB", 1e6),
     ("GB", 1e9),
@@ -65,7 +64,6 @@ struct CommonArgs {
     output: OutputArgs,
 }
 
-/// Runs `weir quota …`.
 pub(super) async fn run(args: &QuotaArgs) -> Result<(), ToolError> {
     match &args.command {
         QuotaCommand::Set { quotas, common } => set(quotas, common).await,
@@ -90,7 +88,7 @@ async fn list(common: &CommonArgs) -> Result<(), ToolError> {
     let mut all = common.cluster.connect().await?.quotas().await?;
     all.retain(|entity, _| wanted.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
     if all.is_empty() {
-        common.output.tell("no quotas");
+        common.output.note("no quotas");
     }
     let each = all
         .iter()
@@ -109,7 +107,7 @@ async fn remove(quotas: &[Kind], common: &CommonArgs) -> Result<(), ToolError> {
     }
     let changes: Vec<_> = removed.keys().map(|key| (key.clone(), None)).collect();
     cluster.alter_quotas(&entity, &changes).await?;
-    common.output.tell("removed:");
+    common.output.note("removed:");
     common.output.show(&QuotaList::new(
         removed.iter().map(|(key, value)| (&entity, key.as_str(), *value)),
     ))
@@ -119,7 +117,7 @@ fn kind(key: &str) -> Result<Kind, String> {
     Kind::of_key(key).ok_or_else(|| format!("unknown quota {key}{}", did_you_mean(key, Kind::ALL.map(Kind::key))))
 }
 
-/// A rate in whole bytes, with one of the units or without.
+/// Parses a byte rate with an optional unit, rounding up to whole bytes.
 pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
     let (number, factor) = split_unit(text).unwrap_or((text, 1.0));
     let rate = number.trim().parse::<f64>().ok().map(|number| (number * factor).ceil());
@@ -147,6 +145,6 @@ fn assignment(text: &str) -> Result<(Kind, f64), String> {
 
 /// The number before a byte unit, and the unit's factor.
 fn split_unit(text: &str) -> Option<(&str, f64)> {
-    let mut units = UNITS.iter();
+    let mut units = BYTE_UNITS.iter();
     units.find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)))
 }

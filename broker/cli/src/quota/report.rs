@@ -1,4 +1,4 @@
-//! Quotas, as they are printed.
+//! Output of `weir quota`.
 
 use client::admin::QuotaEntity;
 use security::quota::{CLIENT_ID, IP, USER};
@@ -8,7 +8,7 @@ use crate::output::{Cell, Page, Report, Table};
 
 #[derive(Debug, Serialize)]
 struct Quota {
-    /// Names by their types; null is the default.
+    /// Maps entity types to names. Null means the default entity.
     entity: QuotaEntity,
     quota: String,
     value: f64,
@@ -31,8 +31,9 @@ impl QuotaList {
 
 impl Report for QuotaList {
     fn draw(&self, page: &mut Page) {
-        let name =
-            |it: &Quota, kind: &str| Cell::some(it.entity.get(kind).map(|name| name.as_deref().unwrap_or("(default)")));
+        let name = |it: &Quota, kind: &str| {
+            Cell::or_dash(it.entity.get(kind).map(|name| name.as_deref().unwrap_or("(default)")))
+        };
         Table::of(&self.0)
             .column("user", |it| name(it, USER))
             .column("client id", |it| name(it, CLIENT_ID))

@@ -35,7 +35,6 @@ enum RemoteCommand {
     Repair(repair::RepairArgs),
 }
 
-/// Runs `weir remote …`.
 pub(super) fn run(args: &RemoteArgs) -> Result<(), ToolError> {
     match &args.command {
         RemoteCommand::Status(args) => block_on(status::run(args)),

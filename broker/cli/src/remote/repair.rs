@@ -1,4 +1,4 @@
-//! `weir remote repair`: has the controller repair the store, and then leaders their remote logs.
+//! `weir remote repair`: asks the controller to repair the store, then each leader to repair its remote log.
 
 use clap::Args;
 use client::Cluster;
@@ -47,7 +47,7 @@ struct Repair {
 }
 
 impl Repair {
-    fn is_sound(&self) -> bool {
+    fn is_ok(&self) -> bool {
         self.error.is_none() && (self.repaired || self.problems.is_empty())
     }
 }
@@ -78,7 +78,7 @@ impl Report for Repairs {
 
 pub(super) async fn run(args: &RepairArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let partitions = partitions_named(&cluster, &args.names).await?;
+    let partitions = resolve_names(&cluster, &args.names).await?;
     let mut options = Options::default();
     (options.run, options.is_deep) = (rand::random(), args.deep);
     (options.accepts_loss, options.confirms_recovery) = (args.accept_loss, args.confirm_recovery);
@@ -86,14 +86,14 @@ pub(super) async fn run(args: &RepairArgs) -> Result<(), ToolError> {
         store: repair(&cluster, "store".to_owned(), Request::Store(options)).await,
         partitions: Vec::new(),
     };
-    if repairs.store.is_sound() {
+    if repairs.store.is_ok() {
         for (topic, index) in partitions {
             let (name, request) = (format!("{topic}-{index}"), Request::Partition(topic, index, options));
             repairs.partitions.push(repair(&cluster, name, request).await);
         }
     }
     args.output.show(&repairs)?;
-    ToolError::reported_if(!repairs.store.is_sound() || !repairs.partitions.iter().all(Repair::is_sound))
+    ToolError::reported_if(!repairs.store.is_ok() || !repairs.partitions.iter().all(Repair::is_ok))
 }
 
 async fn repair(cluster: &Cluster, name: String, request: Request) -> Repair {
@@ -112,8 +112,8 @@ async fn repair(cluster: &Cluster, name: String, request: Request) -> Repair {
     repair
 }
 
-/// A name that could be either is a topic's.
-async fn partitions_named(cluster: &Cluster, names: &[String]) -> Result<Vec<(String, i32)>, ToolError> {
+/// Resolves `TOPIC` and `TOPIC-N` arguments. An ambiguous name is treated as a topic.
+async fn resolve_names(cluster: &Cluster, names: &[String]) -> Result<Vec<(String, i32)>, ToolError> {
     let (all, mut named) = (cluster.partitions().await?, Vec::new());
     for name in names {
         let mut found: Vec<_> = all.iter().filter(|(topic, _)| topic == name).collect();

@@ -1,4 +1,4 @@
-//! Asks a cluster for the status of its tiered storage, for every command that shows it.
+//! Fetches a cluster's tiered storage status, for every command that shows it.
 
 use client::Cluster;
 use client::admin::ClusterInfo;
@@ -12,18 +12,19 @@ use crate::http_client::{HttpClient, HttpRequest};
 use crate::output::OutputArgs;
 
 /// The topic setting that enables tiering.
-pub(crate) const ENABLE: &str = "remote.storage.enable";
-/// How an earlier release refuses the route.
+pub(crate) const TIERING_SETTING: &str = "remote.storage.enable";
+/// The start of the error that an older release returns for this endpoint.
 const UNKNOWN_PATH: &str = "this port serves tables";
 
-/// The broker that is asked gathers the report from all nodes. `None` if it is Kafka, or a release without tiered storage.
-pub(crate) async fn ask(cluster: &Cluster, place: &ClusterArgs) -> Result<Option<RemoteReport>, ToolError> {
+/// The contacted broker gathers the report from all nodes. Returns `None` for Kafka, or a release without tiered
+/// storage.
+pub(crate) async fn fetch(cluster: &Cluster, args: &ClusterArgs) -> Result<Option<RemoteReport>, ToolError> {
     if !may_have_report(&cluster.describe().await?) {
         return Ok(None);
     }
     let request = HttpRequest::get("/cluster/remote".to_owned());
-    match HttpClient::new(place)?.ask(request).await {
-        Ok(answer) => serde_json::from_slice(&answer.body).map_err(ToolError::undecodable),
+    match HttpClient::new(args)?.send(request).await {
+        Ok(response) => serde_json::from_slice(&response.body).map_err(ToolError::undecodable),
         Err(error) if error.reason().starts_with(UNKNOWN_PATH) => Ok(None),
         Err(error) if error.reason().ends_with("400 Bad Request") => Err(ToolError::Failed(format!(
             "{}\n  the status of tiered storage needs http in weir.doors",
@@ -33,26 +34,26 @@ pub(crate) async fn ask(cluster: &Cluster, place: &ClusterArgs) -> Result<Option
     }
 }
 
-/// The report if one of these topics is tiered, for a command that is useful without it. A failure is printed on the side.
-pub(crate) async fn if_tiered(
+/// Fetches the report if any of `topics` is tiered. On failure, prints a warning and returns an empty report.
+pub(crate) async fn fetch_if_tiered(
     cluster: &Cluster,
-    place: &ClusterArgs,
+    args: &ClusterArgs,
     topics: &[&str],
     output: &OutputArgs,
 ) -> RemoteReport {
     if !has_tiered(cluster, topics).await {
         return RemoteReport::default();
     }
-    let report = ask(cluster, place).await;
+    let report = fetch(cluster, args).await;
     let report =
-        report.inspect_err(|error| output.tell(&format!("weir: remote sizes are unknown: {}", error.reason())));
+        report.inspect_err(|error| output.note(&format!("weir: remote sizes are unknown: {}", error.reason())));
     report.ok().flatten().unwrap_or_default()
 }
 
 /// The health findings about tiered storage.
-pub(crate) async fn findings(cluster: &Cluster, place: &ClusterArgs, facts: &Facts) -> Vec<Finding> {
+pub(crate) async fn findings(cluster: &Cluster, args: &ClusterArgs, facts: &Facts) -> Vec<Finding> {
     let topics: Vec<&str> = facts.topics.iter().map(|it| it.name.as_str()).collect();
-    match ask(cluster, place).await {
+    match fetch(cluster, args).await {
         Ok(report) => report.iter().flat_map(remote_findings).collect(),
         Err(error) if has_tiered(cluster, &topics).await => {
             let reason = error.reason().lines().next().unwrap_or_default();
@@ -80,6 +81,9 @@ fn may_have_report(info: &ClusterInfo) -> bool {
 }
 
 async fn has_tiered(cluster: &Cluster, topics: &[&str]) -> bool {
-    let settings = cluster.setting_of_topics(topics, ENABLE).await.unwrap_or_default();
+    let settings = cluster
+        .setting_of_topics(topics, TIERING_SETTING)
+        .await
+        .unwrap_or_default();
     settings.values().any(|it| it.trim().eq_ignore_ascii_case("true"))
 }

@@ -13,7 +13,7 @@ use super::report;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::dynamic_completion;
 use crate::error::ToolError;
-use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, counted, human_bytes};
+use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, human_bytes, plural};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -39,7 +39,7 @@ struct Status {
     findings: Vec<Finding>,
 }
 
-/// The figures are `None` unless the leaders of all partitions have reported.
+/// The totals are `None` unless the leaders of all partitions have reported.
 #[derive(Debug, Serialize)]
 struct Topic {
     name: String,
@@ -53,7 +53,7 @@ struct Topic {
     not_uploaded_offsets: Option<u64>,
     /// Partitions with an error on any node.
     failing: usize,
-    /// The setting is off, and the remote log stays until every replica has its records.
+    /// Tiering is turned off, but the remote log stays until every replica has its records.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     disabling: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
     if let Some(name) = &args.topic {
         existing_topic(&cluster, name).await?;
     }
-    let report = report::ask(&cluster, &args.cluster).await?;
+    let report = report::fetch(&cluster, &args.cluster).await?;
     let mut report = report.ok_or_else(|| {
         ToolError::failed("this command needs a Weir broker with tiered storage, not Kafka or an earlier release")
     })?;
@@ -87,7 +87,7 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
         if report.topics.is_empty() {
             return Err(ToolError::Failed(format!(
                 "topic {name} is not tiered\n  enable it with `weir topic alter {name} --set {}=true`",
-                report::ENABLE
+                report::TIERING_SETTING
             )));
         }
     }
@@ -97,13 +97,13 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
         args.output
     };
     if report.topics.is_empty() {
-        output.tell("no tiered topics; create one with `weir topic create NAME --config remote.storage.enable=true`");
+        output.note("no tiered topics; create one with `weir topic create NAME --config remote.storage.enable=true`");
     }
     let with_partitions = args.partitions || args.topic.is_some();
     let offsets = not_uploaded_offsets(&cluster, &report).await;
     let names: Vec<_> = report.topics.keys().map(String::as_str).collect();
     let enabled = cluster
-        .setting_of_topics(&names, report::ENABLE)
+        .setting_of_topics(&names, report::TIERING_SETTING)
         .await
         .unwrap_or_default();
     let topics = report.topics.iter().map(|(name, it)| Topic {
@@ -120,12 +120,13 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
     })
 }
 
-/// By partition. It lacks those without a leader, and topics that the user may not describe.
+/// Counts each partition's offsets that are not uploaded yet. Omits leaderless partitions, and topics that the user may
+/// not describe.
 async fn not_uploaded_offsets(cluster: &Cluster, report: &RemoteReport) -> BTreeMap<(String, i32), u64> {
     let partitions =
         (report.topics.iter()).flat_map(|(name, it)| it.reported.keys().map(|index| (name.clone(), *index)));
-    let asked: Vec<_> = partitions.map(|it| (it, OffsetSpec::Latest)).collect();
-    let ends = cluster.offsets_at_hand(&asked).await.unwrap_or_default();
+    let specs: Vec<_> = partitions.map(|it| (it, OffsetSpec::Latest)).collect();
+    let ends = cluster.offsets_at_hand(&specs).await.unwrap_or_default();
     let counts = ends.into_iter().filter_map(|(partition, end)| {
         let tiers = report.tiers(&partition.0, partition.1)?;
         let from = tiers.remote_end_offset.unwrap_or(0).max(tiers.log_start_offset);
@@ -221,13 +222,13 @@ impl Report for Status {
 fn draw_partitions(partitions: &[Partition], page: &mut Page) {
     Table::of(partitions)
         .column(">partition", |it| Cell::strong(it.partition))
-        .column(">leader", |it| Cell::some(it.tiers.map(|it| it.leader)))
-        .column(">log start", |it| Cell::some(it.tiers.map(|it| it.log_start_offset)))
+        .column(">leader", |it| Cell::or_dash(it.tiers.map(|it| it.leader)))
+        .column(">log start", |it| Cell::or_dash(it.tiers.map(|it| it.log_start_offset)))
         .column(">local start", |it| {
-            Cell::some(it.tiers.map(|it| it.local_start_offset))
+            Cell::or_dash(it.tiers.map(|it| it.local_start_offset))
         })
         .column(">remote end", |it| {
-            Cell::some(it.tiers.and_then(|it| it.remote_end_offset))
+            Cell::or_dash(it.tiers.and_then(|it| it.remote_end_offset))
         })
         .column(">local", |it| size(it.tiers.map(|it| it.local_bytes)))
         .column(">remote", |it| size(it.tiers.map(|it| it.remote_bytes)))
@@ -246,16 +247,16 @@ fn draw_partitions(partitions: &[Partition], page: &mut Page) {
 }
 
 fn size(bytes: Option<u64>) -> Cell {
-    Cell::some(bytes.map(human_bytes))
+    Cell::or_dash(bytes.map(human_bytes))
 }
 
 fn not_uploaded(bytes: Option<u64>, offsets: Option<u64>) -> Cell {
     match bytes.zip(offsets) {
-        Some((bytes, offsets @ 1..)) => Cell::strong(format!("{}, {}", human_bytes(bytes), counted(offsets, "offset"))),
+        Some((bytes, offsets @ 1..)) => Cell::strong(format!("{}, {}", human_bytes(bytes), plural(offsets, "offset"))),
         _ => size(bytes),
     }
 }
 
 fn lag(bytes_and_seconds: Option<(u64, u64)>) -> Cell {
-    Cell::some(bytes_and_seconds.map(|(bytes, seconds)| format!("{}, {seconds} s", human_bytes(bytes))))
+    Cell::or_dash(bytes_and_seconds.map(|(bytes, seconds)| format!("{}, {seconds} s", human_bytes(bytes))))
 }

@@ -23,10 +23,10 @@ use weir_config::KeySource;
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
-use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, counted};
+use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, plural};
 
-/// Partitions, and footers of each, that are checked at a time.
-const AT_ONCE: usize = 8;
+/// How many partitions, and how many footers per partition, are checked concurrently.
+const CONCURRENCY: usize = 8;
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
@@ -56,32 +56,32 @@ pub(super) struct VerifyArgs {
 #[derive(Debug, Default, Serialize)]
 struct Verification {
     consistent: bool,
-    /// Of the store as a whole.
+    /// Problems that affect the whole store.
     problems: Vec<String>,
     /// Directories of topics that the cluster does not have. They were not checked.
     unknown_topic_ids: Vec<String>,
-    partitions: Vec<Checked>,
+    partitions: Vec<PartitionResult>,
 }
 
 #[derive(Debug, Serialize)]
-struct Checked {
-    /// Unknown without a manifest and a cluster.
+struct PartitionResult {
+    /// `None` if neither a manifest nor the cluster supplies the name.
     topic: Option<String>,
     partition: i32,
-    /// The directory of its objects.
+    /// The key prefix of the partition's objects.
     prefix: String,
     log_start: Option<i64>,
     remote_end: Option<i64>,
-    /// The intact ones.
+    /// The number of intact segments.
     segments: usize,
     bytes: u64,
-    /// Segments and pages that the manifest does not name.
+    /// Segments and pages that the manifest does not reference.
     orphans: usize,
     orphan_bytes: u64,
     problems: Vec<String>,
 }
 
-impl Checked {
+impl PartitionResult {
     fn name(&self) -> String {
         let named = self.topic.as_ref().map(|topic| format!("{topic}-{}", self.partition));
         named.unwrap_or_else(|| self.prefix.clone())
@@ -93,16 +93,17 @@ impl Report for Verification {
         if !self.partitions.is_empty() {
             Table::of(&self.partitions)
                 .column("partition", |it| Cell::strong(it.name()))
-                .column(">log start", |it| Cell::some(it.log_start))
-                .column(">remote end", |it| Cell::some(it.remote_end))
+                .column(">log start", |it| Cell::or_dash(it.log_start))
+                .column(">remote end", |it| Cell::or_dash(it.remote_end))
                 .column(">segments", |it| Cell::plain(it.segments))
                 .column(">bytes", |it| Cell::plain(it.bytes))
                 .column(">orphans", |it| Cell::plain(it.orphans))
                 .column(">problems", |it| Cell::problems(it.problems.len() as u64))
                 .draw(page);
         }
-        let named =
-            |it: &Checked| Vec::from_iter(it.problems.iter().map(|problem| format!("{}: {problem}", it.name())));
+        let named = |it: &PartitionResult| {
+            Vec::from_iter(it.problems.iter().map(|problem| format!("{}: {problem}", it.name())))
+        };
         let problems = self
             .problems
             .iter()
@@ -115,7 +116,7 @@ impl Report for Verification {
             Cell::plain,
         );
         page.line(match self.consistent {
-            true => Cell::good(format!("no problems in {}", counted(self.partitions.len() as u64, "partition"))),
+            true => Cell::good(format!("no problems in {}", plural(self.partitions.len() as u64, "partition"))),
             false => Cell::bad("restore missing or corrupt objects from a copy, or run `weir remote repair TOPIC` (with --deep if a checksum fails)"),
         });
     }
@@ -128,12 +129,12 @@ impl From<RemoteError> for ToolError {
 }
 
 pub(super) async fn run(args: &VerifyArgs) -> Result<(), ToolError> {
-    let cluster = match args.store.is_none() || args.cluster.is_named() {
+    let cluster = match args.store.is_none() || args.cluster.is_specified() {
         true => Some(args.cluster.connect().await?),
         false => None,
     };
     let (cluster, mut found) = (cluster.as_deref(), Verification::default());
-    match open(args, cluster).await? {
+    match open_bucket(args, cluster).await? {
         Ok(bucket) => check_all(args, (&bucket, cluster), &mut found).await?,
         Err(problem) => found.problems.push(problem),
     }
@@ -147,8 +148,9 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), ToolError> {
     ToolError::reported_if(!found.consistent)
 }
 
-/// The store with its cipher, or the problem of its owner.
-async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Bucket, String>, ToolError> {
+/// Opens the store with its cipher. The inner `Err` reports an owner object that is missing, corrupt or from another
+/// cluster.
+async fn open_bucket(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Bucket, String>, ToolError> {
     let (mut location, mut cluster_id) = (args.store.clone(), None);
     if let Some(cluster) = cluster {
         let info = cluster.describe().await?;
@@ -180,7 +182,7 @@ async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Buc
         Err(error) => return Err(error.into()),
     };
     if let Some(cluster) = cluster.filter(|_| cluster_id.is_some_and(|id| id != owner.cluster_id))
-        && !has_topic_of(&bucket, cluster).await?
+        && !shares_topic_id(&bucket, cluster).await?
     {
         return Ok(Err(format!(
             "{location} belongs to another cluster, {}",
@@ -202,8 +204,8 @@ async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Buc
     ))
 }
 
-/// A restored cluster has a new id, but the topics of the cluster that the owner names.
-async fn has_topic_of(bucket: &Bucket, cluster: &Cluster) -> Result<bool, ToolError> {
+/// A restored cluster has a new cluster id, but keeps the topic ids of the store's owner.
+async fn shares_topic_id(bucket: &Bucket, cluster: &Cluster) -> Result<bool, ToolError> {
     let directories = bucket.list_root().await?;
     let ids: BTreeSet<_> = directories.iter().filter_map(|it| Uuid::try_parse(it).ok()).collect();
     Ok(cluster.topics().await?.iter().any(|it| ids.contains(&it.id)))
@@ -242,8 +244,8 @@ async fn check_all(
             groups.extend(indexes.map(|index| (GroupId::new(id, index), None)));
         }
     }
-    let checks = stream::iter(groups).map(|(group, topic)| check(args, (bucket, cluster), group, topic));
-    let checked: Vec<_> = checks.buffer_unordered(AT_ONCE).try_collect().await?;
+    let checks = stream::iter(groups).map(|(group, topic)| check_partition(args, (bucket, cluster), group, topic));
+    let checked: Vec<_> = checks.buffer_unordered(CONCURRENCY).try_collect().await?;
     found.partitions = checked.into_iter().flatten().collect();
     found
         .partitions
@@ -254,13 +256,13 @@ async fn check_all(
     }
 }
 
-/// `None` if the partition turns out to be of another topic than the one that is asked for, or of a deleted one.
-async fn check(
+/// Returns `None` if the partition belongs to a deleted topic, or not to the requested one.
+async fn check_partition(
     args: &VerifyArgs,
     (bucket, cluster): (&Bucket, Option<&Cluster>),
     group: GroupId,
     topic: Option<String>,
-) -> Result<Option<Checked>, ToolError> {
+) -> Result<Option<PartitionResult>, ToolError> {
     let is_other = |name: &String| args.topic.as_ref().is_some_and(|wanted| wanted != name);
     let mut inspector = Inspector::new(bucket, group, false);
     if topic.is_none()
@@ -272,7 +274,7 @@ async fn check(
     }
     let mut newest = inspector.verify_newest().await?;
     let unreadable = unreadable_footers(bucket, group, &newest.segments).await?;
-    // A deep check would end at the first segment that the store refuses.
+    // A deep check would abort at the first segment that the store refuses to serve.
     if args.deep && unreadable.values().all(|it| matches!(it, RemoteError::Corrupt { .. })) {
         inspector = Inspector::new(bucket, group, true);
         newest = inspector.verify_newest().await?;
@@ -300,7 +302,7 @@ async fn check(
     let manifest = newest.manifest.as_ref();
     let topic = topic.or_else(|| manifest.map(|it| it.topic.clone()));
     let orphans = newest.unnamed.iter().filter(|(id, _)| id.kind != Kind::Manifest);
-    Ok((!topic.as_ref().is_some_and(is_other)).then(|| Checked {
+    Ok((!topic.as_ref().is_some_and(is_other)).then(|| PartitionResult {
         topic,
         partition: group.partition,
         prefix: partition_prefix(group),
@@ -333,7 +335,7 @@ async fn unreadable_footers(
         })
     });
     reads
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENCY)
         .try_filter_map(|it| async { Ok(it) })
         .try_collect()
         .await

@@ -1,30 +1,31 @@
-//! Prints the shell's results. Control characters are written as JSON escapes them, so no row can tell a terminal anything.
+//! Prints the shell's results. Control characters are JSON-escaped, so that data cannot inject terminal escape
+//! sequences.
 
 use std::io::Write;
 
 use crate::error::ToolError;
 
-/// Prints a line of what is safe.
+/// Prints a line, which must already be escaped.
 pub(super) fn print(line: &str) -> Result<(), ToolError> {
     writeln!(std::io::stdout(), "{line}").map_err(ToolError::from_output)
 }
 
-/// JSON on one line; it says the same.
+/// Puts JSON on one line without changing its meaning.
 pub(super) fn json(json: &str) -> String {
-    // These stand between its parts alone, never in a text.
+    // In JSON these characters occur only between tokens, never inside a string.
     escaped(&json.replace(['\n', '\r', '\t'], " "))
 }
 
-/// A key as it is typed: in quotes, unless it is a plain word.
-pub(super) fn word(text: &str) -> String {
-    let is_odd = |letter: char| letter.is_whitespace() || letter.is_control() || matches!(letter, '"' | '\'' | ';');
-    match text.is_empty() || text.contains(is_odd) {
+/// Formats a key as it would be typed: quoted unless it is a plain word.
+pub(super) fn quoted(text: &str) -> String {
+    let is_special = |letter: char| letter.is_whitespace() || letter.is_control() || matches!(letter, '"' | '\'' | ';');
+    match text.is_empty() || text.contains(is_special) {
         true => escaped(&serde_json::Value::from(text).to_string()),
         false => text.to_owned(),
     }
 }
 
-/// A value of any bytes: its text, with `\xNN` for what is none.
+/// Formats arbitrary bytes as text, with `\xNN` for invalid UTF-8.
 pub(super) fn bytes(bytes: &[u8]) -> String {
     let chunks = bytes.utf8_chunks();
     chunks
@@ -32,7 +33,7 @@ pub(super) fn bytes(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// An error, which may quote a row. It keeps its lines.
+/// Escapes an error message, which may quote row data, but keeps its line breaks.
 pub(super) fn message(text: &str) -> String {
     text.split('\n').map(escaped).collect::<Vec<_>>().join("\n")
 }

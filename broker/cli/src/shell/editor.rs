@@ -1,4 +1,4 @@
-//! The line that a person types, with its history and its completion.
+//! The shell's line editor, with history and tab completion.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -14,23 +14,21 @@ use rustyline::{CompletionType, Config, Context, Helper};
 use tokio::runtime::Handle;
 
 use super::display;
-use super::execute::{page, tables};
-use super::statement::{self, SQL};
+use super::execute::{fetch_page, tables};
+use super::statement::{self, SQL_KEYWORDS};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
 
-/// So many statements are remembered.
-const HISTORY: usize = 1_000;
-/// So long the Tab key waits for a broker.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// So many keys are offered.
+const MAX_HISTORY_ENTRIES: usize = 1_000;
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The maximum number of keys offered for completion.
 const MAX_KEYS: u64 = 100;
 
 /// Reads lines from the terminal.
 pub(super) struct Editor {
     editor: rustyline::Editor<Completion, FileHistory>,
-    /// Nothing where the history cannot be kept.
+    /// The history file; `None` if it cannot be written.
     history: Option<PathBuf>,
 }
 
@@ -40,24 +38,25 @@ impl Editor {
         let config = Config::builder()
             .completion_type(CompletionType::List)
             .history_ignore_space(true);
-        let config = config.max_history_size(HISTORY).map_err(failed)?.build();
+        let config = config.max_history_size(MAX_HISTORY_ENTRIES).map_err(failed)?.build();
         let mut editor = rustyline::Editor::with_config(config).map_err(failed)?;
         editor.set_helper(Some(Completion { cluster }));
         let history = history_file();
         if let Some(file) = &history {
-            // The first time there is none.
+            // The file does not exist on the first run.
             let _ = editor.load_history(file);
         }
         Ok(Editor { editor, history })
     }
 
-    /// The first line of a statement, or a further one.
-    pub(super) fn line(&mut self, is_first: bool) -> rustyline::Result<String> {
+    /// Reads a line. Shows the continuation prompt unless `is_first`.
+    pub(super) fn read_line(&mut self, is_first: bool) -> rustyline::Result<String> {
         tokio::task::block_in_place(|| self.editor.readline(if is_first { "weir> " } else { "  ... " }))
     }
 
-    /// Keeps a statement at once, beside those of other shells. Only its owner can read the file: statements have rows in them.
-    pub(super) fn remember(&mut self, statement: &str) {
+    /// Appends to the history file immediately, so that concurrent shells can share it. Only its owner can read it,
+    /// because statements contain row data.
+    pub(super) fn add_history(&mut self, statement: &str) {
         let added = self.editor.add_history_entry(statement);
         let Some(file) = &self.history else { return };
         let folder = DirBuilder::new()
@@ -74,7 +73,7 @@ impl Editor {
     }
 }
 
-/// `weir/history` in the user's state, as XDG has it. A path that is not absolute does not count.
+/// Returns `weir/history` in the XDG state directory. Variables with relative paths are ignored.
 fn history_file() -> Option<PathBuf> {
     let folder = |name| {
         std::env::var_os(name)
@@ -90,27 +89,28 @@ struct Completion {
 }
 
 impl Completion {
-    /// What may stand behind these words and begins so.
-    async fn words(&self, before: &[&str], begin: &str) -> Result<Vec<String>, ToolError> {
+    /// Returns the completions of `prefix` after the words in `before`.
+    async fn candidates(&self, before: &[&str], prefix: &str) -> Result<Vec<String>, ToolError> {
         let is_one_of = |word: &str, names: &[&str]| names.iter().any(|name| name.eq_ignore_ascii_case(word));
         let mut words: Vec<String> = match before {
             [.., last] if is_one_of(last, &["FROM", "JOIN", "DESCRIBE"]) => tables(&self.cluster).await?,
             [] => {
-                let is_small = begin.starts_with(|letter: char| letter.is_lowercase());
-                let spelled = |name: &str| if is_small { name.to_lowercase() } else { name.to_owned() };
-                statement::names().chain(SQL).map(spelled).collect()
+                let is_lower = prefix.starts_with(|letter: char| letter.is_lowercase());
+                let spelled = |name: &str| if is_lower { name.to_lowercase() } else { name.to_owned() };
+                statement::command_names().chain(SQL_KEYWORDS).map(spelled).collect()
             }
             [command] if !statement::is_sql(command) => tables(&self.cluster).await?,
             [command, table] if is_one_of(command, &["GET", "PUT", "DELETE", "DEL"]) => {
-                let page = page(&HttpClient::new(&self.cluster)?, table, begin, MAX_KEYS, None).await?;
-                let mut keys: Vec<_> = page.rows.iter().map(|row| display::word(&row.key)).collect();
-                // What the first ones have in common may not be true of all: then what was typed stays as it is.
-                keys.extend((page.rows.len() as u64 == MAX_KEYS).then(|| format!("{begin}…")));
+                let page = fetch_page(&HttpClient::new(&self.cluster)?, table, prefix, MAX_KEYS, None).await?;
+                let mut keys: Vec<_> = page.rows.iter().map(|row| display::quoted(&row.key)).collect();
+                // If the list is truncated, its common prefix may not hold for all keys. An extra candidate keeps the
+                // editor from extending the input.
+                keys.extend((page.rows.len() as u64 == MAX_KEYS).then(|| format!("{prefix}…")));
                 keys
             }
             _ => Vec::new(),
         };
-        words.retain(|word| word.trim_start_matches('"').starts_with(begin));
+        words.retain(|word| word.trim_start_matches('"').starts_with(prefix));
         if let [only] = &mut words[..] {
             only.push(' ');
         }
@@ -121,12 +121,12 @@ impl Completion {
 impl Completer for Completion {
     type Candidate = String;
 
-    fn complete(&self, line: &str, place: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
-        let before = line[..place].trim_end_matches(|letter: char| !letter.is_whitespace());
-        let (words, begin): (Vec<_>, _) = (before.split_whitespace().collect(), &line[before.len()..place]);
-        let found =
-            Handle::current().block_on(async { tokio::time::timeout(PATIENCE, self.words(&words, begin)).await });
-        // A broker that cannot be asked offers nothing; the command will say why.
+    fn complete(&self, line: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
+        let before = line[..cursor].trim_end_matches(|letter: char| !letter.is_whitespace());
+        let (words, prefix): (Vec<_>, _) = (before.split_whitespace().collect(), &line[before.len()..cursor]);
+        let found = Handle::current()
+            .block_on(async { tokio::time::timeout(COMPLETION_TIMEOUT, self.candidates(&words, prefix)).await });
+        // Offer nothing if the broker is unreachable. Running the command reports the error.
         Ok((before.len(), found.ok().and_then(Result::ok).unwrap_or_default()))
     }
 }

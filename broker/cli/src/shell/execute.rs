@@ -10,16 +10,15 @@ use super::display::{self, print};
 use super::statement::{COMMANDS, Statement};
 use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, url_encode};
 use crate::kv::stats::Stats;
 use crate::kv::{missing_table, snapshot};
 use crate::output::OutputArgs;
 use crate::sql;
 
-/// So many rows are asked for at once.
 const PAGE_ROWS: u64 = 1_000;
 
-/// Rows as the HTTP API gives them.
+/// One page of a scan response.
 #[derive(Deserialize)]
 pub(super) struct Page {
     pub(super) rows: Vec<Row>,
@@ -32,44 +31,44 @@ pub(super) struct Row {
     value: Box<RawValue>,
 }
 
-pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Result<(), ToolError> {
+pub(super) async fn execute(statement: Statement, cluster: &ClusterArgs) -> Result<(), ToolError> {
     let http = HttpClient::new(cluster)?;
-    let ask = async |method: Method, table: &str, key: &str, body: String| {
-        let asked = HttpRequest {
+    let send = async |method: Method, table: &str, key: &str, body: String| {
+        let request = HttpRequest {
             method,
-            path: http_client::row(table, key)?,
+            path: http_client::row_path(table, key)?,
             body: body.into(),
             ..HttpRequest::default()
         };
-        missing_table::check(http.ask(asked).await, cluster, table, key).await
+        missing_table::check(http.send(request).await, cluster, table, key).await
     };
     match statement {
         Statement::Get { table, key } => {
-            let answer = ask(Method::GET, &table, &key, String::new()).await?;
-            print(&match http_client::is_json(&answer.headers) {
-                true => display::json(&String::from_utf8_lossy(&answer.body)),
-                false => display::bytes(&answer.body),
+            let response = send(Method::GET, &table, &key, String::new()).await?;
+            print(&match http_client::is_json(&response.headers) {
+                true => display::json(&String::from_utf8_lossy(&response.body)),
+                false => display::bytes(&response.body),
             })
         }
-        Statement::Put { table, key, value } => ask(Method::PUT, &table, &key, value).await.and_then(|_| print("OK")),
-        Statement::Delete { table, key } => ask(Method::DELETE, &table, &key, String::new())
+        Statement::Put { table, key, value } => send(Method::PUT, &table, &key, value).await.and_then(|_| print("OK")),
+        Statement::Delete { table, key } => send(Method::DELETE, &table, &key, String::new())
             .await
             .and_then(|_| print("OK")),
         Statement::Tables => tables(cluster)
             .await?
             .iter()
-            .try_for_each(|table| print(&display::word(table))),
+            .try_for_each(|table| print(&display::quoted(table))),
         Statement::List { table, prefix, limit } => list(&http, &table, &prefix, limit).await,
-        Statement::Size { table } => print(&Stats::ask(&table, cluster).await?.rows.to_string()),
-        Statement::Stats { table } => OutputArgs::default().show(&Stats::ask(&table, cluster).await?),
-        Statement::Snapshot { table, place } => snapshot::take(cluster, &table, &at_home(place), None).await,
-        Statement::Sql(query) => sql::ask(&http, query, sql::RowFormat::Table).await,
+        Statement::Size { table } => print(&Stats::fetch(&table, cluster).await?.rows.to_string()),
+        Statement::Stats { table } => OutputArgs::default().show(&Stats::fetch(&table, cluster).await?),
+        Statement::Snapshot { table, location } => snapshot::take(cluster, &table, &expand_tilde(location), None).await,
+        Statement::Sql(query) => sql::run_query(&http, query, sql::RowFormat::Table).await,
         Statement::Help => help(),
         Statement::Quit => Ok(()),
     }
 }
 
-/// The names of the tables, in their order. A topic whose settings may not be read is left out.
+/// Returns the sorted table names. Omits topics whose settings the user may not read.
 pub(super) async fn tables(cluster: &ClusterArgs) -> Result<Vec<String>, ToolError> {
     let cluster = cluster.connect().await?;
     let mut topics = cluster.topics().await?;
@@ -77,38 +76,38 @@ pub(super) async fn tables(cluster: &ClusterArgs) -> Result<Vec<String>, ToolErr
     Ok(tables_among(&cluster, &topics).await?.into_iter().collect())
 }
 
-/// The first rows whose keys begin so, behind those of another page.
-pub(super) async fn page(
+/// Fetches one page of the rows whose key starts with `prefix`, continuing from the cursor `after`.
+pub(super) async fn fetch_page(
     http: &HttpClient,
     table: &str,
     prefix: &str,
     limit: u64,
     after: Option<&str>,
 ) -> Result<Page, ToolError> {
-    let mut path = format!("{}?scan&limit={}", http_client::table(table), limit.min(PAGE_ROWS));
-    path.extend((!prefix.is_empty()).then(|| format!("&prefix={}", escaped(prefix))));
-    path.extend(after.map(|after| format!("&after={}", escaped(after))));
-    serde_json::from_slice(&http.ask(HttpRequest::get(path)).await?.body).map_err(ToolError::undecodable)
+    let mut path = format!("{}?scan&limit={}", http_client::table_path(table), limit.min(PAGE_ROWS));
+    path.extend((!prefix.is_empty()).then(|| format!("&prefix={}", url_encode(prefix))));
+    path.extend(after.map(|after| format!("&after={}", url_encode(after))));
+    serde_json::from_slice(&http.send(HttpRequest::get(path)).await?.body).map_err(ToolError::undecodable)
 }
 
 async fn list(http: &HttpClient, table: &str, prefix: &str, limit: u64) -> Result<(), ToolError> {
     let (mut left, mut after) = (limit, None);
     loop {
-        // One more tells whether there are more.
-        let page = page(http, table, prefix, left.saturating_add(1), after.as_deref()).await?;
+        // Request one extra row to detect truncation.
+        let page = fetch_page(http, table, prefix, left.saturating_add(1), after.as_deref()).await?;
         for row in &page.rows {
             if left == 0 {
                 eprintln!("showing the first {limit} rows: add a prefix, or a larger LIMIT");
                 return Ok(());
             }
             left -= 1;
-            // A table of bytes gives them as base64; other values are objects.
+            // With `kv.value=bytes`, values arrive as base64 strings. All others are JSON objects.
             let text = serde_json::from_str::<String>(row.value.get()).ok();
             let value = match text.and_then(|text| BASE64_STANDARD.decode(text).ok()) {
                 Some(bytes) => display::bytes(&bytes),
                 None => display::json(row.value.get()),
             };
-            print(&format!("{}\t{value}", display::word(&row.key)))?;
+            print(&format!("{}\t{value}", display::quoted(&row.key)))?;
         }
         after = page.next;
         if after.is_none() {
@@ -117,11 +116,11 @@ async fn list(http: &HttpClient, table: &str, prefix: &str, limit: u64) -> Resul
     }
 }
 
-/// A path with `~/` as other shells read it.
-fn at_home(place: String) -> String {
-    match (place.strip_prefix("~/"), std::env::var("HOME")) {
+/// Expands a leading `~/`.
+fn expand_tilde(path: String) -> String {
+    match (path.strip_prefix("~/"), std::env::var("HOME")) {
         (Some(rest), Ok(home)) => format!("{home}/{rest}"),
-        _ => place,
+        _ => path,
     }
 }
 

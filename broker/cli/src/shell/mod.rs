@@ -1,6 +1,6 @@
-//! `weir shell`: commands for tables, and SQL, from a terminal or from standard input.
+//! `weir shell`: runs table commands and SQL from a terminal or a script.
 //!
-//! Invariant: nothing that a broker says reaches the terminal with a control character in it ([`display`]).
+//! Invariant: control characters in broker responses are escaped before they reach the terminal ([`display`]).
 
 mod display;
 mod editor;
@@ -16,11 +16,10 @@ use rustyline::error::ReadlineError;
 use super::cluster_args::ClusterArgs;
 use super::error::ToolError;
 use editor::Editor;
-use execute::carry_out;
-use statement::{Pending, Statement};
+use execute::execute;
+use statement::{Statement, StatementBuffer};
 
-/// The most bytes of a line, and of a query.
-const MAX_BYTES: usize = 32 << 20;
+const MAX_STATEMENT_BYTES: usize = 32 << 20;
 
 /// Arguments of `weir shell`.
 #[derive(Debug, Args)]
@@ -29,35 +28,34 @@ pub struct ShellArgs {
     cluster: ClusterArgs,
 }
 
-/// Runs `weir shell`.
 pub(super) async fn run(args: &ShellArgs) -> Result<(), ToolError> {
     match io::stdin().is_terminal() {
-        true => converse(&args.cluster).await,
-        false => script(&args.cluster).await,
+        true => run_interactive(&args.cluster).await,
+        false => run_script(&args.cluster).await,
     }
 }
 
-/// A person is told what has failed, and goes on.
-async fn converse(cluster: &ClusterArgs) -> Result<(), ToolError> {
-    let brokers: Vec<_> = cluster.place()?.bootstrap.iter().map(ToString::to_string).collect();
+/// Prints errors and continues.
+async fn run_interactive(cluster: &ClusterArgs) -> Result<(), ToolError> {
+    let brokers: Vec<_> = cluster.settings()?.bootstrap.iter().map(ToString::to_string).collect();
     let mut editor = Editor::new(cluster.clone())?;
     eprintln!("Tables at {}. Type HELP for the commands.", brokers.join(", "));
-    let mut pending = Pending::default();
+    let mut pending = StatementBuffer::default();
     loop {
-        let whole = match editor.line(pending.is_empty()) {
+        let complete = match editor.read_line(pending.is_empty()) {
             Ok(line) => pending.push(&line),
             Err(ReadlineError::Interrupted) => pending.finish().and(None),
             Err(ReadlineError::Eof) => return Ok(()),
             Err(problem) => return Err(ToolError::Failed(format!("cannot read the terminal: {problem}"))),
         };
-        let Some(text) = whole else { continue };
-        editor.remember(&text);
-        let done = match Statement::read(&text) {
+        let Some(text) = complete else { continue };
+        editor.add_history(&text);
+        let done = match Statement::parse(&text) {
             Ok(Statement::Quit) => return Ok(()),
             Ok(statement) => tokio::select! {
                 biased;
                 _ = tokio::signal::ctrl_c() => Err(ToolError::failed("interrupted; if this was a write, check whether it was applied")),
-                done = carry_out(statement, cluster) => done,
+                done = execute(statement, cluster) => done,
             },
             Err(problem) => Err(ToolError::Failed(problem)),
         };
@@ -70,10 +68,10 @@ async fn converse(cluster: &ClusterArgs) -> Result<(), ToolError> {
     }
 }
 
-/// What follows a line that fails may rest on it, so it is not done.
-async fn script(cluster: &ClusterArgs) -> Result<(), ToolError> {
+/// Stops at the first error, because later lines may depend on the failed one.
+async fn run_script(cluster: &ClusterArgs) -> Result<(), ToolError> {
     let mut input = BufReader::new(TextReader::new(io::stdin()));
-    let (mut pending, mut first) = (Pending::default(), 0);
+    let (mut pending, mut first) = (StatementBuffer::default(), 0);
     for number in 1u64.. {
         if pending.is_empty() {
             first = number;
@@ -85,19 +83,19 @@ async fn script(cluster: &ClusterArgs) -> Result<(), ToolError> {
             ))
         };
         let mut line = String::new();
-        let read = input.by_ref().take(MAX_BYTES as u64 + 1).read_line(&mut line);
+        let read = input.by_ref().take(MAX_STATEMENT_BYTES as u64 + 1).read_line(&mut line);
         let is_end = read.map_err(|problem| failed(&format!("cannot read the line: {problem}")))? == 0;
-        if pending.len() + line.len() > MAX_BYTES {
-            return Err(failed(&format!("the statement exceeds {MAX_BYTES} bytes")));
+        if pending.len() + line.len() > MAX_STATEMENT_BYTES {
+            return Err(failed(&format!("the statement exceeds {MAX_STATEMENT_BYTES} bytes")));
         }
-        let whole = if is_end { pending.finish() } else { pending.push(&line) };
-        match whole
-            .map(|text| Statement::read(&text))
+        let complete = if is_end { pending.finish() } else { pending.push(&line) };
+        match complete
+            .map(|text| Statement::parse(&text))
             .transpose()
             .map_err(|problem| failed(&problem))?
         {
             Some(Statement::Quit) => break,
-            Some(statement) => match carry_out(statement, cluster).await {
+            Some(statement) => match execute(statement, cluster).await {
                 Err(ToolError::Failed(problem) | ToolError::Usage(problem)) => return Err(failed(&problem)),
                 done => done?,
             },

@@ -1,8 +1,8 @@
-//! From lines to what they ask for. A command is one line; SQL goes on to a semicolon or an empty line.
+//! Parses input lines into statements. A command is one line; SQL continues until a semicolon or an empty line.
 
 use crate::error::did_you_mean;
 
-/// Each command: how it is written, and what it does.
+/// The usage and description of each command.
 pub(super) const COMMANDS: [(&str, &str); 9] = [
     ("GET TABLE KEY", "prints the value of a row"),
     ("PUT TABLE KEY VALUE", "writes a row; the value is the rest of the line"),
@@ -20,12 +20,10 @@ pub(super) const COMMANDS: [(&str, &str); 9] = [
     ("HELP", "prints this help"),
     ("QUIT", "exits the shell, as does Ctrl-D"),
 ];
-/// The words that SQL begins with.
-pub(super) const SQL: [&str; 6] = ["SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "EXPLAIN"];
-/// So many rows are listed where nothing is said.
-const LISTED: u64 = 100;
+/// The keywords that start a SQL statement.
+pub(super) const SQL_KEYWORDS: [&str; 6] = ["SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "EXPLAIN"];
+const DEFAULT_LIST_LIMIT: u64 = 100;
 
-/// What is asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Statement {
     Get { table: String, key: String },
@@ -35,21 +33,21 @@ pub(super) enum Statement {
     List { table: String, prefix: String, limit: u64 },
     Size { table: String },
     Stats { table: String },
-    Snapshot { table: String, place: String },
+    Snapshot { table: String, location: String },
     Sql(String),
     Help,
     Quit,
 }
 
-/// The lines of a statement that is not whole yet.
+/// Buffers the lines of an incomplete statement.
 #[derive(Debug, Default)]
-pub(super) struct Pending {
+pub(super) struct StatementBuffer {
     text: String,
-    /// The quote that is open at its end.
+    /// The quote character, if the text ends inside quotes.
     quote: Option<char>,
 }
 
-impl Pending {
+impl StatementBuffer {
     pub(super) fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
@@ -58,7 +56,7 @@ impl Pending {
         self.text.len()
     }
 
-    /// Takes a line, and gives the statement if that is whole with it.
+    /// Appends a line, and returns the statement if it is now complete.
     pub(super) fn push(&mut self, line: &str) -> Option<String> {
         let (line, trimmed) = (line.trim_end_matches(['\r', '\n']), line.trim());
         if self.is_empty() && (trimmed.is_empty() || trimmed.starts_with('#') || trimmed.starts_with("--")) {
@@ -78,19 +76,18 @@ impl Pending {
             }
             last = Some(letter).filter(|letter| !letter.is_whitespace()).or(last);
         }
-        let is_whole = self.quote.is_none() && (last == Some(';') || trimmed.is_empty());
-        if is_whole { self.finish() } else { None }
+        let is_complete = self.quote.is_none() && (last == Some(';') || trimmed.is_empty());
+        if is_complete { self.finish() } else { None }
     }
 
-    /// No more lines come for it.
+    /// Takes the buffered text, even if it is incomplete.
     pub(super) fn finish(&mut self) -> Option<String> {
         let text = std::mem::take(self).text;
         (!text.is_empty()).then(|| text.trim_end().to_owned())
     }
 }
 
-/// The first word of each command.
-pub(super) fn names() -> impl Iterator<Item = &'static str> {
+pub(super) fn command_names() -> impl Iterator<Item = &'static str> {
     COMMANDS.iter().filter_map(|(usage, _)| usage.split(' ').next())
 }
 
@@ -100,26 +97,26 @@ pub(super) fn is_sql(text: &str) -> bool {
         .split(|letter: char| !letter.is_ascii_alphabetic())
         .next()
         .unwrap_or_default();
-    text.starts_with('(') || SQL.iter().any(|word| word.eq_ignore_ascii_case(first))
+    text.starts_with('(') || SQL_KEYWORDS.iter().any(|word| word.eq_ignore_ascii_case(first))
 }
 
 impl Statement {
-    pub(super) fn read(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         if is_sql(text) {
             return Ok(Statement::Sql(text.trim().to_owned()));
         }
         let text = text.trim();
         let mut rest = text.strip_suffix(';').unwrap_or(text);
-        let name = word(&mut rest)?.unwrap_or_default().to_ascii_uppercase();
+        let name = next_word(&mut rest)?.unwrap_or_default().to_ascii_uppercase();
         let mut words = Vec::new();
         while !(name == "PUT" && words.len() == 2)
-            && let Some(word) = word(&mut rest)?
+            && let Some(word) = next_word(&mut rest)?
         {
             words.push(word);
         }
         let is = |word: &str, keyword: &str| word.eq_ignore_ascii_case(keyword);
         let list = |table: &String, prefix: &str, limit: Option<&String>| -> Result<Self, String> {
-            let limit = limit.map_or(Ok(LISTED), |limit| limit.parse());
+            let limit = limit.map_or(Ok(DEFAULT_LIST_LIMIT), |limit| limit.parse());
             Ok(Statement::List {
                 table: table.clone(),
                 prefix: prefix.to_owned(),
@@ -131,13 +128,13 @@ impl Statement {
             words.get(1).cloned().unwrap_or_default(),
         );
         Ok(match (name.as_str(), &words[..]) {
-            ("INSERT" | "UPDATE" | "CREATE" | "DROP" | "ALTER", _) => return Err(SQL_READS.to_owned()),
-            ("DELETE", [from, ..]) if is(from, "FROM") => return Err(SQL_READS.to_owned()),
+            ("INSERT" | "UPDATE" | "CREATE" | "DROP" | "ALTER", _) => return Err(SQL_IS_READ_ONLY.to_owned()),
+            ("DELETE", [from, ..]) if is(from, "FROM") => return Err(SQL_IS_READ_ONLY.to_owned()),
             ("GET", [_, _]) => Statement::Get { table, key: second },
             ("PUT", [_, _]) if !rest.trim().is_empty() => Statement::Put {
                 table,
                 key: second,
-                value: value(rest.trim())?,
+                value: unquote(rest.trim())?,
             },
             ("DELETE" | "DEL", [_, _]) => Statement::Delete { table, key: second },
             ("LIST", []) => Statement::Tables,
@@ -146,28 +143,31 @@ impl Statement {
             ("LIST", [_, prefix, keyword, limit]) if is(keyword, "LIMIT") => list(&table, prefix, Some(limit))?,
             ("SIZE", [_]) => Statement::Size { table },
             ("STATS", [_]) => Statement::Stats { table },
-            ("SNAPSHOT", [_, _]) => Statement::Snapshot { table, place: second },
+            ("SNAPSHOT", [_, _]) => Statement::Snapshot {
+                table,
+                location: second,
+            },
             ("HELP" | "?" | "\\?", _) => Statement::Help,
             ("QUIT" | "EXIT" | "\\Q", []) => Statement::Quit,
-            _ => return Err(misuse(&name)),
+            _ => return Err(usage_error(&name)),
         })
     }
 }
 
-const SQL_READS: &str = "SQL is read-only: write rows with PUT TABLE KEY VALUE and DELETE TABLE KEY";
+const SQL_IS_READ_ONLY: &str = "SQL is read-only: write rows with PUT TABLE KEY VALUE and DELETE TABLE KEY";
 
-fn misuse(name: &str) -> String {
-    match names().position(|known| known == name) {
-        Some(place) => format!("usage: {}; quote words that contain spaces", COMMANDS[place].0),
+fn usage_error(name: &str) -> String {
+    match command_names().position(|known| known == name) {
+        Some(index) => format!("usage: {}; quote words that contain spaces", COMMANDS[index].0),
         None => format!(
             "unknown command {name}{}\n  HELP lists the commands",
-            did_you_mean(name, names().chain(SQL))
+            did_you_mean(name, command_names().chain(SQL_KEYWORDS))
         ),
     }
 }
 
-/// Takes the next word. In double quotes it has JSON's escapes, in single quotes none.
-fn word(rest: &mut &str) -> Result<Option<String>, String> {
+/// Consumes the next word. Double quotes allow JSON escapes; single quotes are literal.
+fn next_word(rest: &mut &str) -> Result<Option<String>, String> {
     let text = rest.trim_start();
     let (word, end) = match text.chars().next() {
         None => return Ok(None),
@@ -192,11 +192,11 @@ fn word(rest: &mut &str) -> Result<Option<String>, String> {
     Ok(Some(word))
 }
 
-/// A value as it stands, or what is in its quotes.
-fn value(text: &str) -> Result<String, String> {
+/// Removes the quotes if the whole value is one quoted string.
+fn unquote(text: &str) -> Result<String, String> {
     let mut rest = text;
     let quoted = if text.starts_with(['"', '\'']) {
-        word(&mut rest)?
+        next_word(&mut rest)?
     } else {
         None
     };

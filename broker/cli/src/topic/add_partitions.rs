@@ -7,7 +7,7 @@ use client::admin::Topic;
 use serde::Serialize;
 
 use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
-use crate::config::impact::{record_count, unchecked};
+use crate::config::impact::{check_failed_warning, record_count};
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::dynamic_completion;
 use crate::error::ToolError;
@@ -47,9 +47,9 @@ struct AddPartitionsReport {
 
 impl Report for AddPartitionsReport {
     fn draw(&self, page: &mut Page) {
-        let does = if self.dry_run { "would grow" } else { "grew" };
+        let verb = if self.dry_run { "would grow" } else { "grew" };
         page.line(Cell::good(format!(
-            "topic {} {does} from {} to {} partitions",
+            "topic {} {verb} from {} to {} partitions",
             self.name, self.partitions_before, self.partitions
         )));
     }
@@ -68,17 +68,17 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
         )));
     }
     let warning = compaction_warning(&cluster, &topic).await;
-    if let Some(warning) = warning.unwrap_or_else(|problem| Some(unchecked(&args.name, problem))) {
-        // The broker's refusal, as of a table, comes first.
+    if let Some(warning) = warning.unwrap_or_else(|problem| Some(check_failed_warning(&args.name, problem))) {
+        // Validate before prompting, because the broker may reject the change, as it does for a table.
         cluster.create_partitions(&args.name, total, true).await?;
         warn(&warning);
         confirm_on_terminal(args.yes || args.dry_run, "Add the partitions?")?;
     }
     cluster.create_partitions(&args.name, total, args.dry_run).await?;
     if !args.dry_run {
-        // They are there; where their leaders take long, whoever uses them waits.
+        // Ignore a timeout: the partitions exist, and clients will wait for their leaders.
         let _ = cluster.await_leaders(&args.name, total.unsigned_abs() as usize).await;
-        args.output.tell("existing keys may now map to different partitions");
+        args.output.note("existing keys may now map to different partitions");
     }
     args.output.show(&AddPartitionsReport {
         name: args.name.clone(),

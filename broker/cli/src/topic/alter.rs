@@ -4,7 +4,7 @@ use clap::Args;
 use clap_complete::ArgValueCompleter;
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
-use crate::config::{ChangeArgs, change};
+use crate::config::{ChangeArgs, apply_changes};
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::OutputArgs;
@@ -26,7 +26,7 @@ pub(super) struct AlterArgs {
 pub(super) async fn run(args: &AlterArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.name).await?;
-    change(
+    apply_changes(
         &cluster,
         &args.cluster,
         &Resource::topic(&args.name),

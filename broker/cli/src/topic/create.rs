@@ -5,7 +5,7 @@ use node::topic_id;
 use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
-use crate::config::explain_config;
+use crate::config::explain_config_error;
 use crate::error::ToolError;
 use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
@@ -58,8 +58,8 @@ impl Report for Vec<CreateResult> {
     fn draw(&self, page: &mut Page) {
         Table::of(self)
             .column("topic", |it| Cell::strong(&it.name))
-            .column(">partitions", |it| Cell::some(it.partitions))
-            .column(">replicas", |it| Cell::some(it.replication_factor))
+            .column(">partitions", |it| Cell::or_dash(it.partitions))
+            .column(">replicas", |it| Cell::or_dash(it.replication_factor))
             .column("outcome", |it| match it.outcome {
                 "exists" => Cell::dim(it.outcome),
                 _ => Cell::good(it.outcome),
@@ -81,8 +81,8 @@ pub(crate) async fn create(
     args: &CreateOptions,
 ) -> Result<(), ToolError> {
     configs.extend(args.configs.iter().map(|it| (it.name.clone(), it.value.clone())));
-    // Why a topic was not made: each is told for itself.
-    let (mut all, mut refused) = (Vec::new(), Vec::new());
+    // Continue after a failure, and report each topic's error separately.
+    let (mut all, mut errors) = (Vec::new(), Vec::new());
     for name in names {
         let topic = NewTopic {
             name: name.clone(),
@@ -94,7 +94,7 @@ pub(crate) async fn create(
             Ok(created) => {
                 if !args.dry_run {
                     let partitions = created.partitions.and_then(|count| usize::try_from(count).ok());
-                    // The topic is there; where its leaders take long, whoever uses it waits for them.
+                    // Ignore a timeout: the topic exists, and clients will wait for its leaders.
                     let _ = cluster.await_leaders(name, partitions.unwrap_or(1)).await;
                 }
                 CreateResult {
@@ -120,19 +120,20 @@ pub(crate) async fn create(
             }
             Err(problem) => {
                 let given = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-                refused
-                    .push(explain_config(cluster, &Resource::topic(name), &given.collect::<Vec<_>>(), problem).await);
+                errors.push(
+                    explain_config_error(cluster, &Resource::topic(name), &given.collect::<Vec<_>>(), problem).await,
+                );
                 continue;
             }
         };
         all.push(created);
     }
-    // What was done stays done, and is told.
-    if refused.is_empty() || !all.is_empty() {
+    // Report the created topics even if others failed.
+    if errors.is_empty() || !all.is_empty() {
         args.output.show(&all)?;
     }
-    let last = refused.pop();
-    for problem in refused {
+    let last = errors.pop();
+    for problem in errors {
         problem.end();
     }
     last.map_or(Ok(()), Err)

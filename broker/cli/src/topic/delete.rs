@@ -39,7 +39,7 @@ pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
         outcomes.push(match outcome {
             Ok(()) => Outcome::done(name),
             Err(problem) if args.if_exists && is_missing(problem.code()) => Outcome::skipped(name, "does not exist"),
-            // One alone says what to do.
+            // For a single topic, return the error with a hint instead of a table.
             Err(problem) if names.len() == 1 => return Err(with_topic_hint(&cluster, name, problem).await),
             Err(problem) => Outcome::failed(name, explain(&problem)),
         });

@@ -13,9 +13,9 @@ use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list};
-use crate::partitions::{offsets_at_hand, tell_silent};
+use crate::partitions::{available_offsets, warn_missing_sizes};
 use crate::remote::report;
-use crate::view::{Described, views_of};
+use crate::view::{ViewInfo, views_of};
 use client::Cluster;
 use client::admin::{Disks, OffsetSpec, Resource, ResourceKind, TieBreakerState, TopicPartition};
 
@@ -36,12 +36,12 @@ struct TopicDetails {
     id: Option<String>,
     internal: bool,
     replication_factor: usize,
-    /// Settings that somebody has set on the topic.
+    /// The topic's config overrides.
     configs: BTreeMap<String, Option<String>>,
     partitions: Vec<Partition>,
-    /// The materialized views that read it.
+    /// The materialized views whose source is this topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    views: Vec<Described>,
+    views: Vec<ViewInfo>,
 }
 
 #[derive(Debug, Serialize)]
@@ -54,7 +54,7 @@ struct Partition {
     /// The third copy of a partition with two replicas; only Weir has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     tie_breaker: Option<TieBreaker>,
-    /// The first offset that is there.
+    /// The log start offset.
     earliest: Option<i64>,
     /// The next offset to be written.
     latest: Option<i64>,
@@ -62,10 +62,10 @@ struct Partition {
     /// The local and remote parts of a tiered partition.
     #[serde(skip_serializing_if = "Option::is_none")]
     tiers: Option<Tiers>,
-    /// Why its uploads or remote reads fail.
+    /// The error, if the partition's uploads or remote reads are failing.
     #[serde(skip_serializing_if = "Option::is_none")]
     remote_error: Option<String>,
-    /// Why a broker does not serve it, or not all of it; only Weir tells.
+    /// Why the partition is fully or partly out of service. Only Weir reports this.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<String>,
 }
@@ -81,21 +81,21 @@ impl Report for Vec<TopicDetails> {
         for topic in self {
             page.heading(&format!("topic {}", topic.name));
             let mut facts = vec![
-                ("id", Cell::some(topic.id.as_ref())),
+                ("id", Cell::or_dash(topic.id.as_ref())),
                 ("partitions", Cell::plain(topic.partitions.len())),
                 ("replication factor", Cell::plain(topic.replication_factor)),
             ];
             if topic.internal {
                 facts.push(("internal", Cell::plain("yes")));
             }
-            page.facts(facts);
+            page.fields(facts);
             let config =
-                |(name, value): (&String, &Option<String>)| vec![Cell::plain(name), Cell::some(value.as_ref())];
+                |(name, value): (&String, &Option<String>)| vec![Cell::plain(name), Cell::or_dash(value.as_ref())];
             page.table(&["setting", "value"], topic.configs.iter().map(config).collect());
             let mut table = Table::of(&topic.partitions)
                 .column(">partition", |it| Cell::strong(it.partition))
                 .column(">leader", |it| it.leader.map_or_else(|| Cell::bad("none"), Cell::plain))
-                .column(">epoch", |it| Cell::some(it.leader_epoch))
+                .column(">epoch", |it| Cell::or_dash(it.leader_epoch))
                 .column("replicas", |it| Cell::plain(id_list(&it.replicas)))
                 .column("in sync", |it| match it.isr.len() < it.replicas.len() {
                     true => Cell::bad(id_list(&it.isr)),
@@ -110,16 +110,16 @@ impl Report for Vec<TopicDetails> {
                 });
             }
             table = table
-                .column(">earliest", |it| Cell::some(it.earliest))
-                .column(">latest", |it| Cell::some(it.latest))
-                .column(">size", |it| Cell::some(it.bytes.map(human_bytes)));
+                .column(">earliest", |it| Cell::or_dash(it.earliest))
+                .column(">latest", |it| Cell::or_dash(it.latest))
+                .column(">size", |it| Cell::or_dash(it.bytes.map(human_bytes)));
             if topic.partitions.iter().any(|it| it.tiers.is_some()) {
                 table = table
                     .column(">local start", |it| {
-                        Cell::some(it.tiers.map(|it| it.local_start_offset))
+                        Cell::or_dash(it.tiers.map(|it| it.local_start_offset))
                     })
                     .column(">remote", |it| {
-                        Cell::some(it.tiers.map(|it| human_bytes(it.remote_bytes)))
+                        Cell::or_dash(it.tiers.map(|it| human_bytes(it.remote_bytes)))
                     });
             }
             table
@@ -141,16 +141,16 @@ impl Report for Vec<TopicDetails> {
 pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let disks = cluster.disks().await?;
-    tell_silent(&disks, &args.output);
+    warn_missing_sizes(&disks, &args.output);
     let tie_breakers = cluster.tie_breakers().await?;
-    // A user who may not see the disks may not see the store either.
+    // A user without permission to describe log directories cannot get the tiered storage status either.
     let names: Vec<&str> = args
         .names
         .iter()
         .filter(|_| !disks.dirs.is_empty())
         .map(String::as_str)
         .collect();
-    let remote = report::if_tiered(&cluster, &args.cluster, &names, &args.output).await;
+    let remote = report::fetch_if_tiered(&cluster, &args.cluster, &names, &args.output).await;
     let mut all = Vec::with_capacity(args.names.len());
     for name in &args.names {
         all.push(describe(&cluster, name, &disks, &tie_breakers, &remote, args).await?);
@@ -173,7 +173,7 @@ async fn describe(
     if configs.iter().any(|it| it.name == "kv.enable") {
         match views_of(&args.cluster, name, &topic_id::encode(topic.id)).await {
             Ok(found) => views = found,
-            Err(error) => output.tell(&format!(
+            Err(error) => output.note(&format!(
                 "weir: cannot list the views of {name} over HTTP: {}",
                 error.reason()
             )),
@@ -181,10 +181,10 @@ async fn describe(
     }
     let with_leader = topic.partitions.iter().filter(|partition| partition.leader.is_some());
     let partitions: Vec<_> = with_leader.map(|it| (name.to_owned(), it.index)).collect();
-    let earliest = offsets_at_hand(cluster, &partitions, OffsetSpec::Earliest, output).await?;
-    // Those without one were told.
+    let earliest = available_offsets(cluster, &partitions, OffsetSpec::Earliest, output).await?;
+    // Skip the partitions that just failed, whose errors are already printed.
     let with_offsets: Vec<_> = earliest.keys().cloned().collect();
-    let latest = offsets_at_hand(cluster, &with_offsets, OffsetSpec::Latest, output).await?;
+    let latest = available_offsets(cluster, &with_offsets, OffsetSpec::Latest, output).await?;
     let partitions = topic.partitions.iter().map(|it| {
         let key = (name.to_owned(), it.index);
         let state = tie_breakers.get(&key);

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
-use crate::partitions::tell_silent;
+use crate::partitions::warn_missing_sizes;
 use crate::remote::report;
 
 #[derive(Debug, Args)]
@@ -32,9 +32,9 @@ struct TopicEntry {
     replication_factor: usize,
     /// Partitions with replicas out of sync, without a leader, or out of service.
     impaired: usize,
-    /// Partitions that a broker has and does not serve, or not whole; only Weir tells.
+    /// Partitions that a broker hosts but cannot fully serve. Only Weir reports these.
     out_of_service: usize,
-    /// Bytes of one replica of each partition; absent where the brokers do not say.
+    /// The size, counting one replica per partition; `None` if the brokers do not report it.
     bytes: Option<u64>,
     /// Bytes in the remote store, if the topic is tiered and its leaders report them.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,9 +51,9 @@ impl Report for Vec<TopicEntry> {
             })
             .column(">partitions", |it| Cell::plain(it.partitions))
             .column(">replicas", |it| Cell::plain(it.replication_factor))
-            .column(">size", |it| Cell::some(it.bytes.map(human_bytes)));
+            .column(">size", |it| Cell::or_dash(it.bytes.map(human_bytes)));
         if self.iter().any(|it| it.remote_bytes.is_some()) {
-            table = table.column(">remote", |it| Cell::some(it.remote_bytes.map(human_bytes)));
+            table = table.column(">remote", |it| Cell::or_dash(it.remote_bytes.map(human_bytes)));
         }
         table
             .column("state", |it| match (it.out_of_service, it.impaired) {
@@ -69,7 +69,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let mut topics = cluster.topics().await?;
     let disks = cluster.disks().await?;
-    tell_silent(&disks, &args.output);
+    warn_missing_sizes(&disks, &args.output);
     let troubles = &disks.troubles;
     let by_topic = disks.sizes.as_ref().map(|sizes| {
         let mut by_topic: BTreeMap<String, u64> = BTreeMap::new();
@@ -80,10 +80,10 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     });
     let is_wanted = |name: &str| args.filter.as_ref().is_none_or(|text| name.contains(text.as_str()));
     topics.retain(|topic| (args.all || !topic.is_internal) && is_wanted(&topic.name));
-    // A user who may not see the disks may not see the store either.
+    // A user without permission to describe log directories cannot get the tiered storage status either.
     let names = topics.iter().filter(|_| !disks.dirs.is_empty());
     let names: Vec<&str> = names.map(|it| it.name.as_str()).collect();
-    let remote = report::if_tiered(&cluster, &args.cluster, &names, &args.output).await;
+    let remote = report::fetch_if_tiered(&cluster, &args.cluster, &names, &args.output).await;
     let listed = topics.into_iter().map(|topic| TopicEntry {
         remote_bytes: remote.remote_bytes(&topic.name),
         bytes: by_topic
@@ -104,14 +104,14 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     });
     let all: Vec<_> = listed.collect();
     if all.is_empty() {
-        args.output.tell(&match &args.filter {
+        args.output.note(&match &args.filter {
             Some(text) => format!("no topic has {text:?} in its name"),
             None => "no topics; create one with `weir topic create NAME`".to_owned(),
         });
     }
     args.output.show(&all)?;
     if all.iter().any(|topic| topic.impaired > 0) {
-        args.output.tell("the cluster has problems: run `weir cluster health`");
+        args.output.note("the cluster has problems: run `weir cluster health`");
     }
     Ok(())
 }

@@ -34,7 +34,6 @@ enum TopicCommand {
     AddPartitions(add_partitions::AddPartitionsArgs),
 }
 
-/// Runs `weir topic …`.
 pub(super) async fn run(args: &TopicArgs) -> Result<(), ToolError> {
     match &args.command {
         TopicCommand::Create(args) => create::run(args).await,

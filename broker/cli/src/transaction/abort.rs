@@ -38,14 +38,14 @@ pub(super) struct AbortArgs {
 pub(super) async fn run(args: &AbortArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     match (&args.id, &args.topic, args.partition.zip(args.start_offset)) {
-        (Some(id), ..) => by_id(args, &cluster, id).await,
-        (None, Some(topic), Some((index, offset))) => in_partition(args, &cluster, (topic, index), offset).await,
+        (Some(id), ..) => abort_by_id(args, &cluster, id).await,
+        (None, Some(topic), Some((index, offset))) => abort_hanging(args, &cluster, (topic, index), offset).await,
         _ => unreachable!("the command line has one or the other"),
     }
 }
 
-async fn by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<(), ToolError> {
-    let known = super::described(cluster, id).await?;
+async fn abort_by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<(), ToolError> {
+    let known = super::describe_id(cluster, id).await?;
     if known.state != "Ongoing" {
         return Err(ToolError::Failed(format!(
             "{id} has no open transaction: its state is {}",
@@ -62,8 +62,9 @@ async fn by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<(), Tool
     outcomes.show(&args.output)
 }
 
-/// Only what hangs: of a transaction that a coordinator commits, this partition's part would be missing.
-async fn in_partition(
+/// Aborts only a hanging transaction. If a coordinator could still commit it, the commit would lack this partition's
+/// records.
+async fn abort_hanging(
     args: &AbortArgs,
     cluster: &Cluster,
     (topic, index): (&str, i32),
@@ -82,6 +83,6 @@ async fn in_partition(
         )));
     };
     cluster.abort_in_partition(open).await?;
-    args.output.tell("aborted");
+    args.output.note("aborted");
     args.output.show(&HangingList::of(&found))
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
-use crate::time::show_time;
+use crate::time::format_time;
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
@@ -40,7 +40,7 @@ struct Partition {
 impl Report for Vec<TransactionDetails> {
     fn draw(&self, page: &mut Page) {
         for it in self {
-            page.facts([
+            page.fields([
                 ("transactional id", Cell::strong(&it.id)),
                 ("state", Cell::plain(&it.state)),
                 (
@@ -48,7 +48,7 @@ impl Report for Vec<TransactionDetails> {
                     Cell::plain(format!("{} in epoch {}", it.producer_id, it.producer_epoch)),
                 ),
                 ("time-out", Cell::plain(format!("{} ms", it.timeout_ms))),
-                ("started", Cell::some(it.started.map(show_time))),
+                ("started", Cell::or_dash(it.started.map(format_time))),
             ]);
             if !it.partitions.is_empty() {
                 page.heading("partitions");
@@ -63,7 +63,7 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let mut all = Vec::new();
     for id in &args.ids {
-        let found = super::described(&cluster, id).await?;
+        let found = super::describe_id(&cluster, id).await?;
         let partitions = found
             .partitions
             .into_iter()

@@ -34,7 +34,7 @@ struct HangingTransaction {
     producer_epoch: i16,
 }
 
-/// What hangs, or did.
+/// The transactions that `find-hanging` found or `abort` aborted.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct HangingList(Vec<HangingTransaction>);
@@ -75,7 +75,7 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
         .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
     let hanging = find(&cluster, &partitions.collect::<Vec<_>>()).await?;
     if hanging.is_empty() {
-        args.output.tell("no hanging transactions");
+        args.output.note("no hanging transactions");
     }
     args.output.show(&HangingList::of(&hanging))?;
     let Some(first) = hanging.first() else { return Ok(()) };
@@ -86,7 +86,8 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
     )))
 }
 
-/// What is open in these partitions before and after the coordinators have said that they do not know it.
+/// Returns the open transactions that no coordinator knows. Checks again afterwards, to exclude those that completed
+/// meanwhile.
 pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Result<Vec<OpenTransaction>, ToolError> {
     let mut open = cluster.open_transactions(partitions).await?;
     if open.is_empty() {
@@ -109,11 +110,12 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
     Ok(open)
 }
 
-/// The leader of each partition of the coordinators' topic, and its epoch. One without a leader would leave its ids out of every list.
+/// Returns the leader and epoch of each `__transaction_state` partition. Fails if one has no leader, because its
+/// transactions would not be listed.
 async fn coordinators(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, ToolError> {
     let topics = cluster.topics().await?;
     let state = topics.iter().filter(|it| it.name == TRANSACTION_STATE_TOPIC);
-    let led = state.flat_map(|it| &it.partitions).map(|it| {
+    let leaders = state.flat_map(|it| &it.partitions).map(|it| {
         let leader = it.leader.ok_or_else(|| {
             ToolError::Failed(format!(
                 "cannot find hanging transactions: {TRANSACTION_STATE_TOPIC}-{} has no leader\n  run `weir cluster health`",
@@ -122,5 +124,5 @@ async fn coordinators(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, Tool
         })?;
         Ok((leader, it.leader_epoch))
     });
-    led.collect()
+    leaders.collect()
 }

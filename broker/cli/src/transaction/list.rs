@@ -45,7 +45,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     all.retain(|it| args.filter.as_ref().is_none_or(|text| it.id.contains(text.as_str())));
     all.retain(|it| !args.open || it.state == "Ongoing" || it.state.starts_with("Prepare"));
     if all.is_empty() {
-        args.output.tell("no transactions");
+        args.output.note("no transactions");
     }
     let listed = all.into_iter().map(|it| TransactionEntry {
         id: it.id,

@@ -32,7 +32,6 @@ enum TransactionCommand {
     Abort(abort::AbortArgs),
 }
 
-/// Runs `weir transaction …`.
 pub(super) async fn run(args: &TransactionArgs) -> Result<(), ToolError> {
     match &args.command {
         TransactionCommand::List(args) => list::run(args).await,
@@ -42,8 +41,8 @@ pub(super) async fn run(args: &TransactionArgs) -> Result<(), ToolError> {
     }
 }
 
-/// Describes an id, or names the most similar one where there is none of that name.
-async fn described(cluster: &Cluster, id: &str) -> Result<TransactionDescription, ToolError> {
+/// Describes a transactional id, or suggests a similar one if it does not exist.
+async fn describe_id(cluster: &Cluster, id: &str) -> Result<TransactionDescription, ToolError> {
     match cluster.transaction(id).await {
         Err(problem) if problem.code() == Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {
             let all = cluster.transactions(&[]).await.unwrap_or_default();

@@ -41,7 +41,7 @@ impl Report for Vec<UserEntry> {
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let all = args.cluster.connect().await?.users().await?;
     if all.is_empty() {
-        args.output.tell("no users; create one with `weir user add NAME`");
+        args.output.note("no users; create one with `weir user add NAME`");
     }
     let credential = |(hash, iterations)| Credential {
         mechanism: Mechanism::Scram(hash).name(),

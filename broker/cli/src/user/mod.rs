@@ -1,4 +1,4 @@
-//! `weir user …`: the users whose passwords a cluster keeps, Weir's or Apache Kafka's.
+//! `weir user`: manages the SCRAM users of a Weir or Apache Kafka cluster.
 
 mod list;
 mod password;
@@ -73,7 +73,6 @@ struct DeleteArgs {
     output: OutputArgs,
 }
 
-/// Runs `weir user …`.
 pub(super) async fn run(args: &UserArgs) -> Result<(), ToolError> {
     match &args.command {
         UserCommand::Add(args) => add(&args.set, args.if_not_exists).await,
@@ -87,7 +86,7 @@ async fn add(args: &SetArgs, if_not_exists: bool) -> Result<(), ToolError> {
     let (cluster, name) = (args.cluster.connect().await?, &args.name);
     let mut outcomes = Outcomes::new("user", "added");
     if !cluster.users().await?.iter().any(|user| user.name == *name) {
-        set(&cluster, args, &Hash::ALL.map(|hash| (hash, USUAL_ITERATIONS))).await?;
+        set_password(&cluster, args, &Hash::ALL.map(|hash| (hash, USUAL_ITERATIONS))).await?;
         outcomes.push(Outcome::done(name));
     } else if if_not_exists {
         outcomes.push(Outcome::skipped(name, "exists"));
@@ -102,20 +101,20 @@ async fn add(args: &SetArgs, if_not_exists: bool) -> Result<(), ToolError> {
 async fn passwd(args: &SetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let all = cluster.users().await?;
-    let user = existing(&all, &args.name).map_err(ToolError::Failed)?;
-    set(&cluster, args, &user.credentials).await?;
+    let user = find_user(&all, &args.name).map_err(ToolError::Failed)?;
+    set_password(&cluster, args, &user.credentials).await?;
     let mut outcomes = Outcomes::new("user", "changed");
     outcomes.push(Outcome::done(&args.name));
     outcomes.show(&args.output)
 }
 
-/// A request can change one credential of a user, so it takes one for each.
-async fn set(cluster: &Cluster, args: &SetArgs, credentials: &[(Hash, u32)]) -> Result<(), ToolError> {
+/// Sends one request per mechanism, because a request can change only one credential of a user.
+async fn set_password(cluster: &Cluster, args: &SetArgs, credentials: &[(Hash, u32)]) -> Result<(), ToolError> {
     let password = args.password.read(&args.name)?;
     for (done, (hash, iterations)) in credentials.iter().enumerate() {
         let iterations = args.iterations.unwrap_or(*iterations);
         let result = cluster.set_password(&args.name, &password, *hash, iterations).await;
-        result.map_err(|problem| ToolError::Failed(failure(&problem, done, *hash)))?;
+        result.map_err(|problem| ToolError::Failed(error_message(&problem, done, *hash)))?;
     }
     Ok(())
 }
@@ -127,9 +126,9 @@ async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
     let mut outcomes = Outcomes::new("user", "deleted");
     for name in &args.names {
         let deleted = async {
-            for (done, (hash, _)) in existing(&all, name)?.credentials.iter().enumerate() {
+            for (done, (hash, _)) in find_user(&all, name)?.credentials.iter().enumerate() {
                 let result = cluster.delete_password(name, *hash).await;
-                result.map_err(|problem| failure(&problem, done, *hash))?;
+                result.map_err(|problem| error_message(&problem, done, *hash))?;
             }
             Ok(Outcome::done(name))
         };
@@ -138,15 +137,15 @@ async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
     outcomes.show(&args.output)
 }
 
-fn existing<'a>(all: &'a [User], name: &str) -> Result<&'a User, String> {
+fn find_user<'a>(all: &'a [User], name: &str) -> Result<&'a User, String> {
     all.iter().find(|user| user.name == name).ok_or_else(|| {
         let near = did_you_mean(name, all.iter().map(|user| user.name.as_str()));
         format!("user {name} does not exist{near}\n  list the users with `weir user list`")
     })
 }
 
-/// What is said where `hash` has failed after `done` others.
-fn failure(problem: &ClientError, done: usize, hash: Hash) -> String {
+/// The error message if changing the `hash` credential fails after `done` others succeeded.
+fn error_message(problem: &ClientError, done: usize, hash: Hash) -> String {
     let mechanism = Mechanism::Scram(hash).name();
     match done {
         0 => explain(problem),

@@ -1,4 +1,4 @@
-//! Where a new password comes from. It is never an argument: those are in the list of processes, and in a shell's history.
+//! Reads a new password. It is never an argument, which would be visible in the process list and the shell history.
 
 use std::env;
 use std::io::{self, IsTerminal, Write};
@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::error::ToolError;
 use weir_config::password::{self, PasswordError};
 
-const VARIABLE: &str = "WEIR_NEW_PASSWORD";
+const PASSWORD_VAR: &str = "WEIR_NEW_PASSWORD";
 
 #[derive(Debug, Args)]
 pub(super) struct PasswordArgs {
@@ -22,27 +22,27 @@ pub(super) struct PasswordArgs {
 
 impl PasswordArgs {
     pub(super) fn read(&self, user: &str) -> Result<Zeroizing<String>, ToolError> {
-        let failed = |place: &str, error: PasswordError| ToolError::Failed(format!("{place} {error}"));
+        let failed = |source: &str, error: PasswordError| ToolError::Failed(format!("{source} {error}"));
         if let Some(path) = &self.password_file {
             return password::of_file(path).map_err(|error| failed(&path.to_string_lossy(), error));
         }
-        if let Some(text) = env::var_os(VARIABLE).filter(|it| !it.is_empty()) {
-            return password::read(text.as_encoded_bytes()).map_err(|error| failed(VARIABLE, error));
+        if let Some(text) = env::var_os(PASSWORD_VAR).filter(|it| !it.is_empty()) {
+            return password::read(text.as_encoded_bytes()).map_err(|error| failed(PASSWORD_VAR, error));
         }
         if !io::stdin().is_terminal() {
             return password::read(io::stdin()).map_err(|error| failed("standard input", error));
         }
-        let asked = |question: &str| ask(question).map_err(|error| failed("the entered password", error));
-        let first = asked(&format!("Password for {user}: "))?;
-        match first == asked("Repeat the password: ")? {
+        let prompt = |question: &str| read_hidden(question).map_err(|error| failed("the entered password", error));
+        let first = prompt(&format!("Password for {user}: "))?;
+        match first == prompt("Repeat the password: ")? {
             true => Ok(first),
             false => Err(ToolError::failed("the passwords do not match; nothing was changed")),
         }
     }
 }
 
-/// Reads a line from the terminal, which does not show it.
-fn ask(question: &str) -> Result<Zeroizing<String>, PasswordError> {
+/// Reads a line from the terminal with echo disabled.
+fn read_hidden(question: &str) -> Result<Zeroizing<String>, PasswordError> {
     let terminal = io::stdin();
     let before = tcgetattr(&terminal).map_err(io::Error::from)?;
     let mut hidden = before.clone();

@@ -101,7 +101,7 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Created {
+struct CreateReport {
     name: String,
     partitions: Option<i32>,
     replication_factor: Option<i16>,
@@ -109,13 +109,13 @@ struct Created {
     outcome: &'static str,
 }
 
-impl Report for Created {
+impl Report for CreateReport {
     fn draw(&self, page: &mut Page) {
-        page.facts([
+        page.fields([
             ("View", Cell::strong(&self.name)),
             ("Source", Cell::plain(&self.definition.source)),
-            ("Partitions", Cell::some(self.partitions)),
-            ("Replicas", Cell::some(self.replication_factor)),
+            ("Partitions", Cell::or_dash(self.partitions)),
+            ("Replicas", Cell::or_dash(self.replication_factor)),
             ("Outcome", Cell::good(self.outcome)),
         ]);
     }
@@ -127,7 +127,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let outcome = match cluster.create_topic(&topic, args.dry_run).await {
         Ok(_) if args.dry_run => "would be created",
         Ok(_) => {
-            // The view exists; readers wait for leaders that take longer.
+            // Ignore a timeout: the view exists, and readers will wait for its leaders.
             let _ = cluster
                 .await_leaders(&args.name, topic.partitions.unwrap_or(1) as usize)
                 .await;
@@ -148,7 +148,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         }
         Err(problem) => return Err(problem.into()),
     };
-    args.output.show(&Created {
+    args.output.show(&CreateReport {
         name: topic.name,
         partitions: topic.partitions,
         replication_factor: topic.replication_factor,
@@ -160,24 +160,24 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
 impl CreateArgs {
     async fn topic(&self, cluster: &Cluster) -> Result<(NewTopic, Definition), ToolError> {
         let source = existing_topic(cluster, &self.from).await?;
-        // They only supply defaults, and a user with Read alone may not see them.
+        // The source's settings only supply defaults, and Read permission is not enough to see them.
         let settings = match cluster.configs(&Resource::topic(&self.from), false).await {
             Err(problem) if problem.code() == Some(NOT_AUTHORIZED) => Vec::new(),
             settings => settings?,
         };
-        let of_source = |name: &str| {
+        let source_setting = |name: &str| {
             settings
                 .iter()
                 .find(|it| it.name == name)
                 .and_then(|it| it.value.clone())
         };
-        let format = self.format.clone().or_else(|| of_source("kv.value"));
+        let format = self.format.clone().or_else(|| source_setting("kv.value"));
         let definition = self.definition(&topic_id::encode(source.id), format.as_deref());
         definition.validate().map_err(ToolError::usage)?;
         let keeps_keys = self.key.is_empty() && self.unwrap.is_none() && !definition.is_aggregate();
         let inherited = [
-            ("kv.key", of_source("kv.key").filter(|_| keeps_keys)),
-            ("max.message.bytes", of_source("max.message.bytes")),
+            ("kv.key", source_setting("kv.key").filter(|_| keeps_keys)),
+            ("max.message.bytes", source_setting("max.message.bytes")),
         ];
         let flags = [
             (SETTING, Some(definition.to_json())),

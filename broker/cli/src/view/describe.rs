@@ -7,7 +7,7 @@ use weir_view::{Description, ViewState};
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{HttpClient, HttpRequest, escaped};
+use crate::http_client::{HttpClient, HttpRequest, url_encode};
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 
 #[derive(Debug, Args)]
@@ -31,13 +31,13 @@ pub(super) struct ListArgs {
 
 /// A view as `GET /views/NAME` returns it.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Described {
+pub(crate) struct ViewInfo {
     #[serde(flatten)]
     view: Description,
     owner: Option<String>,
 }
 
-impl std::ops::Deref for Described {
+impl std::ops::Deref for ViewInfo {
     type Target = Description;
 
     fn deref(&self) -> &Description {
@@ -46,8 +46,8 @@ impl std::ops::Deref for Described {
 }
 
 #[derive(Deserialize)]
-struct Listed {
-    views: Vec<Described>,
+struct ViewList {
+    views: Vec<ViewInfo>,
 }
 
 pub(super) async fn describe(args: &DescribeArgs) -> Result<(), ToolError> {
@@ -55,30 +55,30 @@ pub(super) async fn describe(args: &DescribeArgs) -> Result<(), ToolError> {
 }
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
-    let listed: Listed = get(&args.cluster, "/views".to_owned()).await?;
+    let listed: ViewList = get(&args.cluster, "/views".to_owned()).await?;
     args.output.show(&listed.views)
 }
 
-/// The views of the topic with this name and id, as far as the user may describe them.
-pub(crate) async fn views_of(cluster: &ClusterArgs, topic: &str, id: &str) -> Result<Vec<Described>, ToolError> {
-    let Listed { mut views } = get(cluster, format!("/views?source={}", escaped(topic))).await?;
+/// Returns the views of the topic with this name and id that the user may describe.
+pub(crate) async fn views_of(cluster: &ClusterArgs, topic: &str, id: &str) -> Result<Vec<ViewInfo>, ToolError> {
+    let ViewList { mut views } = get(cluster, format!("/views?source={}", url_encode(topic))).await?;
     views.retain(|it| it.definition.source_id == id);
     Ok(views)
 }
 
 impl DescribeArgs {
     /// `query` is empty or begins with `?`.
-    pub(super) async fn fetch(&self, query: &str) -> Result<Described, ToolError> {
-        get(&self.cluster, format!("/views/{}{query}", escaped(&self.name))).await
+    pub(super) async fn fetch(&self, query: &str) -> Result<ViewInfo, ToolError> {
+        get(&self.cluster, format!("/views/{}{query}", url_encode(&self.name))).await
     }
 }
 
 async fn get<T: DeserializeOwned>(cluster: &ClusterArgs, path: String) -> Result<T, ToolError> {
-    let response = HttpClient::new(cluster)?.ask(HttpRequest::get(path)).await?;
+    let response = HttpClient::new(cluster)?.send(HttpRequest::get(path)).await?;
     serde_json::from_slice(&response.body).map_err(ToolError::undecodable)
 }
 
-fn state(state: ViewState) -> Cell {
+fn state_cell(state: ViewState) -> Cell {
     match state {
         ViewState::Running => Cell::good(state.name()),
         ViewState::Building => Cell::plain(state.name()),
@@ -86,27 +86,27 @@ fn state(state: ViewState) -> Cell {
     }
 }
 
-impl Report for Described {
+impl Report for ViewInfo {
     fn draw(&self, page: &mut Page) {
         let facts = [
             Some(("View", Cell::strong(&self.name))),
             Some(("Source", Cell::plain(&self.source))),
-            Some(("Owner", Cell::some(self.owner.as_ref()))),
+            Some(("Owner", Cell::or_dash(self.owner.as_ref()))),
             Some(("Definition", Cell::plain(self.definition.to_json()))),
-            Some(("State", state(self.state))),
+            Some(("State", state_cell(self.state))),
             self.reason.as_ref().map(|reason| ("Reason", Cell::bad(reason))),
-            Some(("Lag in offsets", Cell::some(self.lag_offsets))),
-            Some(("Lag in seconds", Cell::some(self.lag_seconds))),
+            Some(("Lag in offsets", Cell::or_dash(self.lag_offsets))),
+            Some(("Lag in seconds", Cell::or_dash(self.lag_seconds))),
             Some(("Skipped records", Cell::problems(self.skipped))),
             (self.late > 0).then(|| ("Late records", Cell::problems(self.late))),
             (self.unfilled > 0).then(|| ("Unfilled values", Cell::problems(self.unfilled))),
         ];
-        page.facts(facts.into_iter().flatten());
+        page.fields(facts.into_iter().flatten());
         Table::of(&self.partitions)
             .column(">partition", |it| Cell::plain(it.partition))
-            .column(">leader", |it| Cell::some(it.leader))
-            .column("state", |it| state(it.state))
-            .column(">lag", |it| Cell::some(it.lag_offsets))
+            .column(">leader", |it| Cell::or_dash(it.leader))
+            .column("state", |it| state_cell(it.state))
+            .column(">lag", |it| Cell::or_dash(it.lag_offsets))
             .draw(page);
         if !self.recent_skips.is_empty() {
             page.heading("Latest skipped records");
@@ -119,15 +119,15 @@ impl Report for Described {
     }
 }
 
-impl Report for Vec<Described> {
+impl Report for Vec<ViewInfo> {
     fn draw(&self, page: &mut Page) {
         Table::of(self)
             .column("view", |it| Cell::strong(&it.name))
             .column("source", |it| Cell::plain(&it.source))
-            .column("state", |it| state(it.state))
-            .column(">lag", |it| Cell::some(it.lag_offsets))
+            .column("state", |it| state_cell(it.state))
+            .column(">lag", |it| Cell::or_dash(it.lag_offsets))
             .column(">skipped", |it| Cell::problems(it.skipped))
-            .column("owner", |it| Cell::some(it.owner.as_ref()))
+            .column("owner", |it| Cell::or_dash(it.owner.as_ref()))
             .draw(page);
     }
 }

@@ -13,8 +13,7 @@ use crate::confirm::confirm;
 use crate::error::ToolError;
 use crate::outcomes::{Outcome, Outcomes};
 
-/// The pause between two looks at a view.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(super) struct WaitArgs {
@@ -44,12 +43,12 @@ pub(super) struct DeleteArgs {
 }
 
 pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), ToolError> {
-    let (began, name) = (Instant::now(), &view.name);
+    let (started, name) = (Instant::now(), &view.name);
     let mut goal: Option<Vec<i64>> = None;
     loop {
         let described = view.fetch("").await?;
         let reason = described.reason.as_ref().map_or(String::new(), |it| format!(": {it}"));
-        // The first known ends are the goal, because a busy source always has newer records.
+        // Wait for the first end offsets seen, because a busy source always has newer records.
         goal = goal.or_else(|| described.source_ends.clone());
         let has_reached = |offsets: &[i64]| {
             let is_beyond = |(index, end): (usize, &i64)| offsets.get(index).unwrap_or(&0) >= end;
@@ -59,16 +58,16 @@ pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), T
         if described.state == ViewState::Running && partitions.all(|it| has_reached(&it.source_offsets)) {
             return view.output.show(&described);
         }
-        let is_late = max_wait.is_some_and(|ms| began.elapsed().as_millis() >= ms as u128);
+        let timed_out = max_wait.is_some_and(|ms| started.elapsed().as_millis() >= ms as u128);
         match described.state {
             ViewState::Stopped => return Err(ToolError::Failed(format!("view '{name}' is stopped{reason}"))),
-            state if is_late => {
+            state if timed_out => {
                 let state = state.name();
                 return Err(ToolError::Failed(format!(
                     "view '{name}' has not caught up; it is {state}{reason}"
                 )));
             }
-            _ => tokio::time::sleep(POLL).await,
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }

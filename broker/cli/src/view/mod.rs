@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 
 use crate::error::ToolError;
 
-pub(crate) use describe::{Described, views_of};
+pub(crate) use describe::{ViewInfo, views_of};
 
 /// Arguments of `weir view`.
 #[derive(Debug, Args)]
@@ -33,7 +33,6 @@ enum ViewCommand {
     Delete(manage::DeleteArgs),
 }
 
-/// Runs `weir view …`.
 pub(super) async fn run(args: &ViewArgs) -> Result<(), ToolError> {
     match &args.command {
         ViewCommand::Create(args) => create::run(args).await,

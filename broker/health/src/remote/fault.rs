@@ -2,22 +2,20 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A failure on one node: of the store as a whole, or of the same kind in some partitions of a topic.
+/// A failure on one node, affecting either the whole store or some partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteFault {
     /// The node that reports it.
     pub node: i32,
-    /// What fails.
     pub kind: FaultKind,
     /// `None` for the controller's check of the store.
     pub topic: Option<String>,
     /// The affected partitions.
     pub partitions: Vec<i32>,
-    /// The error of the first of them.
+    /// The error message, from the first affected partition.
     pub message: String,
 }
 
-/// The kinds of failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -30,21 +28,22 @@ pub enum FaultKind {
     StoreUnclaimed,
     /// The node has tiered partitions, but no store.
     NotConfigured,
-    /// The store holds another history than the partition's log.
+    /// The remote log has diverged from the partition's log.
     Diverged,
     /// An object is missing, corrupt or archived.
     Damaged,
-    /// The controller cannot save what a restore from the store needs.
+    /// The controller cannot upload the cluster state that a restore needs.
     StateNotSaved,
     /// Deletions are paused after a recovery of the metadata.
     RecoveryUnconfirmed,
-    /// The leader cannot read what it must upload, or a later release reports a new kind.
+    /// The leader cannot read its local log to upload it. Also used for unknown kinds from later releases.
     #[serde(other)]
     Failed,
 }
 
 impl FaultKind {
-    /// Classifies an error of [`node::tiering::RemoteStatus`] or [`node::tiering::StoreStatus`], which have only its text.
+    /// Classifies an error message of [`node::tiering::RemoteStatus`] or [`node::tiering::StoreStatus`], which carry
+    /// errors only as text.
     pub fn of(message: &str) -> Self {
         if let Some(cause) = message.strip_prefix("cannot save the cluster's state: ") {
             return match cause.contains("remote store") {
@@ -55,7 +54,7 @@ impl FaultKind {
         let begins = |text| message.starts_with(text);
         let is_damaged = message.ends_with(" is missing from the remote store")
             || message.contains(" in the remote store is corrupt: ");
-        // The store responds, but will not return this segment, however long one waits.
+        // The store is reachable but denies access to this segment, so retrying does not help.
         let is_refused = message.contains(".segment: ") && message.contains("403 Forbidden");
         let is_unreadable = is_refused || message.contains(": the object is archived");
         match () {
@@ -67,7 +66,7 @@ impl FaultKind {
             () if begins("tiered storage is not configured ") => FaultKind::NotConfigured,
             () if begins("the cluster metadata was recovered ") => FaultKind::RecoveryUnconfirmed,
             () if begins("cannot read the local log") => FaultKind::Failed,
-            // The owner belongs to no partition.
+            // A missing or corrupt `owner` object affects the store, not a partition.
             () if is_damaged && !begins("owner ") => FaultKind::Damaged,
             () => FaultKind::StoreMisconfigured,
         }
@@ -79,7 +78,7 @@ mod tests {
     use super::FaultKind::{self, Damaged, StoreMisconfigured, StoreUnavailable};
 
     #[test]
-    fn an_object_that_the_store_refuses_to_return_is_not_an_outage() {
+    fn archived_or_forbidden_object_is_not_an_outage() {
         for (request, kind) in [
             ("get t/0/1.segment: the object is archived: 409 Conflict", Damaged),
             ("get t/0/1.segment: access denied: 403 Forbidden", Damaged),

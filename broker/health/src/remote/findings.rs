@@ -9,29 +9,28 @@ use super::{FaultKind, RemoteFault, RemoteReport};
 use crate::findings::broker_problem;
 use crate::{Finding, Severity, human_bytes};
 
-/// Uploads that have been due this long are lagging.
+/// An upload that has waited this long is reported as lagging.
 const LAG_SECONDS: u64 = 600;
-/// Unknown topic ids that a finding names.
-const MAX_NAMED: usize = 4;
+const MAX_IDS_SHOWN: usize = 4;
 
 /// The findings, unsorted.
 pub fn remote_findings(report: &RemoteReport) -> Vec<Finding> {
-    let mut alike: BTreeMap<_, Vec<&RemoteFault>> = BTreeMap::new();
+    let mut groups: BTreeMap<_, Vec<&RemoteFault>> = BTreeMap::new();
     for fault in &report.faults {
         let scope = match fault.kind {
             FaultKind::NotConfigured => (Some(fault.node), None),
             FaultKind::Diverged | FaultKind::Damaged | FaultKind::Failed => (None, fault.topic.as_deref()),
             _ => (None, None),
         };
-        alike.entry((fault.kind, scope)).or_default().push(fault);
+        groups.entry((fault.kind, scope)).or_default().push(fault);
     }
-    // The controller says why it cannot claim the store.
+    // The controller's own fault already explains why the store is unclaimed.
     if report.faults.iter().any(|it| it.topic.is_none()) {
-        alike.retain(|(kind, _), _| *kind != FaultKind::StoreUnclaimed);
+        groups.retain(|(kind, _), _| *kind != FaultKind::StoreUnclaimed);
     }
-    let mut findings: Vec<_> = alike.values().map(|faults| of_faults(faults)).collect();
-    findings.extend(of_lag(report));
-    findings.extend(of_unknown_topics(&report.unknown_topic_ids));
+    let mut findings: Vec<_> = groups.values().map(|faults| fault_finding(faults)).collect();
+    findings.extend(lag_finding(report));
+    findings.extend(unknown_topics_finding(&report.unknown_topic_ids));
     findings.extend(report.silent.iter().map(|(node, reason)| {
         let detail = format!("the state of its tiered storage is unknown: {reason}");
         let step = "check that the broker is running and has http in weir.doors";
@@ -44,7 +43,7 @@ pub fn remote_findings(report: &RemoteReport) -> Vec<Finding> {
 }
 
 /// One finding for faults of the same kind and scope.
-fn of_faults(faults: &[&RemoteFault]) -> Finding {
+fn fault_finding(faults: &[&RemoteFault]) -> Finding {
     let first = faults[0];
     let nodes: BTreeSet<_> = faults.iter().map(|it| it.node).collect();
     let nodes: Vec<_> = nodes.iter().map(i32::to_string).collect();
@@ -118,7 +117,7 @@ fn of_faults(faults: &[&RemoteFault]) -> Finding {
 }
 
 /// One finding for the partitions whose lag no fault explains.
-fn of_lag(report: &RemoteReport) -> Option<Finding> {
+fn lag_finding(report: &RemoteReport) -> Option<Finding> {
     let lagging = report.topics.iter().flat_map(|(name, topic)| {
         let all = topic.reported.iter();
         all.filter(|(index, it)| it.upload_lag_seconds >= LAG_SECONDS && report.fault_of(name, **index).is_none())
@@ -135,10 +134,10 @@ fn of_lag(report: &RemoteReport) -> Option<Finding> {
     ))
 }
 
-fn of_unknown_topics(ids: &[String]) -> Option<Finding> {
-    let mut named = ids[..ids.len().min(MAX_NAMED)].join(", ");
-    if ids.len() > MAX_NAMED {
-        named += &format!(" and {} more", ids.len() - MAX_NAMED);
+fn unknown_topics_finding(ids: &[String]) -> Option<Finding> {
+    let mut named = ids[..ids.len().min(MAX_IDS_SHOWN)].join(", ");
+    if ids.len() > MAX_IDS_SHOWN {
+        named += &format!(" and {} more", ids.len() - MAX_IDS_SHOWN);
     }
     (!ids.is_empty()).then(|| {
         warning(

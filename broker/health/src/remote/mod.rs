@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 pub use fault::{FaultKind, RemoteFault};
 pub use findings::remote_findings;
 
-/// What one node, or all of them, report about tiered storage.
+/// The tiered storage status of one node, or merged from all nodes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RemoteReport {
     /// The tiered topics, by name.
     pub topics: BTreeMap<String, TieredTopic>,
-    /// What fails, by node and topic.
+    /// Current failures, by node and topic.
     pub faults: Vec<RemoteFault>,
     /// Directories in the store whose topic id the metadata does not know.
     pub unknown_topic_ids: Vec<String>,
@@ -26,10 +26,9 @@ pub struct RemoteReport {
     pub silent: BTreeMap<i32, String>,
 }
 
-/// A tiered topic.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct TieredTopic {
-    /// Its partition count.
+    /// The number of partitions.
     pub partitions: usize,
     /// The partitions whose leader has reported.
     pub reported: BTreeMap<i32, Tiers>,
@@ -40,7 +39,6 @@ pub struct TieredTopic {
 pub struct Tiers {
     /// The leader's node id.
     pub leader: i32,
-    /// Its epoch.
     pub leader_epoch: i32,
     /// The first offset in either tier.
     pub log_start_offset: i64,
@@ -56,7 +54,7 @@ pub struct Tiers {
     pub total_bytes: u64,
     /// About how many bytes are due for upload.
     pub upload_lag_bytes: u64,
-    /// How long the oldest of them have been due.
+    /// How long the oldest of those bytes have waited for upload.
     pub upload_lag_seconds: u64,
 }
 
@@ -67,7 +65,7 @@ impl RemoteReport {
             let merged = self.topics.entry(name).or_default();
             merged.partitions = merged.partitions.max(topic.partitions);
             for (index, tiers) in topic.reported {
-                // A deposed leader may not know yet.
+                // A deposed leader may still report, so the highest epoch wins.
                 let known = merged.reported.entry(index).or_insert(tiers);
                 if tiers.leader_epoch > known.leader_epoch {
                     *known = tiers;

@@ -20,8 +20,8 @@ fn findings(faults: Vec<RemoteFault>) -> Vec<Finding> {
     })
 }
 
-/// The report of a leader of one partition of `t`, which has two.
-fn leading(partition: i32, tiers: Tiers) -> RemoteReport {
+/// A report that covers one of the two partitions of topic `t`.
+fn leader_report(partition: i32, tiers: Tiers) -> RemoteReport {
     let topic = TieredTopic {
         partitions: 2,
         reported: [(partition, tiers)].into(),
@@ -33,7 +33,7 @@ fn leading(partition: i32, tiers: Tiers) -> RemoteReport {
 }
 
 #[test]
-fn errors_of_the_store_are_classified() {
+fn classifies_store_errors() {
     let corrupt = |name: &str| RemoteError::Corrupt {
         name: name.to_owned(),
         reason: "it is truncated".to_owned(),
@@ -64,7 +64,7 @@ fn errors_of_the_store_are_classified() {
 }
 
 #[test]
-fn an_outage_is_one_warning() {
+fn store_outage_yields_a_single_warning() {
     let outage = |number: i32| {
         fault(
             1 + number % 3,
@@ -119,9 +119,9 @@ fn lag_is_reported_unless_a_fault_explains_it() {
         upload_lag_bytes: 2048,
         ..Tiers::default()
     };
-    let mut report = leading(0, lagging(599));
+    let mut report = leader_report(0, lagging(599));
     assert_eq!(remote_findings(&report), []);
-    report.merge(leading(1, lagging(1200)));
+    report.merge(leader_report(1, lagging(1200)));
     assert_eq!(
         remote_findings(&report)[0].detail,
         "2.0 KiB of 1 partition have waited for upload for up to 20 minutes"
@@ -139,16 +139,16 @@ fn lag_is_reported_unless_a_fault_explains_it() {
 }
 
 #[test]
-fn the_latest_leader_counts_and_a_partial_sum_is_unknown() {
+fn merge_prefers_newest_epoch_and_sum_needs_all_partitions() {
     let tiers = |leader_epoch, remote_bytes| Tiers {
         leader_epoch,
         remote_bytes,
         ..Tiers::default()
     };
-    let mut report = leading(0, tiers(1, 10));
-    report.merge(leading(0, tiers(3, 30)));
-    report.merge(leading(0, tiers(2, 20)));
+    let mut report = leader_report(0, tiers(1, 10));
+    report.merge(leader_report(0, tiers(3, 30)));
+    report.merge(leader_report(0, tiers(2, 20)));
     assert_eq!(report.remote_bytes("t"), None);
-    report.merge(leading(1, tiers(1, 5)));
+    report.merge(leader_report(1, tiers(1, 5)));
     assert_eq!(report.remote_bytes("t"), Some(35));
 }

@@ -1,4 +1,5 @@
-//! Consumer groups that had committed offsets in the records that a recovery gave up. They would skip as many new records.
+//! Rewinds consumer groups whose committed offsets are past the log end after a recovery. They would otherwise skip new
+//! records.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use client::admin::{Committed, TopicPartition};
 use client::{ClientError, Cluster};
 use model::WatchPlace;
 
-/// Moves such groups back to the recovered `ends`. Returns a line for the operator about each partition of each group.
+/// Resets those groups to the recovered `ends`. Returns one message per affected group and partition.
 pub(super) async fn rewind(
     cluster: &Cluster,
     ends: &BTreeMap<TopicPartition, i64>,
@@ -17,7 +18,7 @@ pub(super) async fn rewind(
             continue;
         }
         let name = group.name;
-        let targets = beyond(&cluster.committed(&name).await?, ends);
+        let targets = rewind_targets(&cluster.committed(&name).await?, ends);
         if targets.is_empty() {
             continue;
         }
@@ -35,8 +36,9 @@ pub(super) async fn rewind(
     Ok(lines)
 }
 
-/// The new offset of each partition that was committed beyond its end. Table watchers detect the loss themselves, and restart.
-fn beyond(
+/// Returns the new offset of each partition whose committed offset is past its end. Skips table watchers, which detect
+/// the loss and restart.
+fn rewind_targets(
     committed: &BTreeMap<TopicPartition, Committed>,
     ends: &BTreeMap<TopicPartition, i64>,
 ) -> BTreeMap<TopicPartition, i64> {
@@ -53,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_consumers_beyond_a_recovered_end_are_moved() {
+    fn rewinds_only_consumers_past_recovered_end() {
         let at = |index: i32| ("t".to_owned(), index);
         let committed = [(11, ""), (10, ""), (11, "weir-watch 002f-5"), (11, "")]
             .into_iter()
@@ -63,6 +65,6 @@ mod tests {
             (at(index), Committed { offset, metadata })
         });
         let ends = [0, 1, 2, 4].map(|index| (at(index), 10)).into();
-        assert_eq!(beyond(&committed.collect(), &ends), [(at(0), 10)].into());
+        assert_eq!(rewind_targets(&committed.collect(), &ends), [(at(0), 10)].into());
     }
 }

@@ -1,4 +1,4 @@
-//! `weir cluster recover --data-dir`: the cluster's metadata goes on with what one node has, which has stopped.
+//! `weir cluster recover --data-dir`: recovers the cluster metadata from one stopped node's metadata log.
 
 use std::path::Path;
 
@@ -6,23 +6,23 @@ use node::RecoverMetadata;
 use serde::Serialize;
 
 use crate::error::ToolError;
-use crate::log::{KeyArgs, Target, give_to_owner};
+use crate::log::{KeyArgs, Target, fix_ownership};
 use crate::output::{Cell, Page, Report};
 
 /// How much of the metadata log a node has.
 #[derive(Debug, Serialize)]
 pub(super) struct MetadataReport {
-    /// Whether that is the cluster's metadata from now on.
+    /// Whether this log was made the cluster's metadata.
     done: bool,
     node: i32,
-    /// Of its last entry.
+    /// The epoch of the last entry.
     epoch: u64,
     entries: u64,
 }
 
 impl Report for MetadataReport {
     fn draw(&self, page: &mut Page) {
-        page.facts([
+        page.fields([
             ("node", Cell::plain(self.node)),
             ("epoch", Cell::plain(self.epoch)),
             ("entries", Cell::plain(self.entries)),
@@ -45,19 +45,19 @@ pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<M
             "{dir} belongs to a standalone broker, which needs no recovery: start it"
         )));
     }
-    let stopped = RecoverMetadata {
+    let recovery = RecoverMetadata {
         disk: target.disk.clone(),
         data_dir: target.data_dir.clone(),
         meta: target.meta.clone(),
     };
-    let reach = stopped.run(accepts_loss);
-    give_to_owner(&target.data_dir)
+    let log_end = recovery.run(accepts_loss);
+    fix_ownership(&target.data_dir)
         .map_err(|error| ToolError::Failed(format!("cannot transfer the files to the owner of {dir}: {error}")))?;
-    let reach = reach.map_err(ToolError::failed)?;
+    let log_end = log_end.map_err(ToolError::failed)?;
     Ok(MetadataReport {
         done: accepts_loss,
         node: target.meta.node_id,
-        epoch: reach.last_term,
-        entries: reach.last_index,
+        epoch: log_end.last_term,
+        entries: log_end.last_index,
     })
 }

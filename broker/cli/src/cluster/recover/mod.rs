@@ -1,4 +1,4 @@
-//! `weir cluster recover`: partitions whose majority is lost go on with what is left.
+//! `weir cluster recover`: unclean recovery of partitions that have lost their majority.
 
 mod groups;
 mod metadata;
@@ -12,17 +12,16 @@ use client::{ClientError, Cluster};
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
 use serde::Serialize;
 
-use super::status::{self, named};
+use super::status::{self, short_list};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
 use crate::log::KeyArgs;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use weir_health::status::{DegradedPartition, OfflineReplica, Status};
 
-/// Nodes say within this time that their replicas find no leader, and that they have one again.
-const TOLD_WITHIN: Duration = Duration::from_secs(15);
-/// Between two questions.
-const AGAIN: Duration = Duration::from_millis(250);
+/// How long to wait for nodes to report their leaderless replicas, and later the new leaders.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
@@ -47,8 +46,8 @@ pub(super) struct RecoverArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Plan {
-    /// Whether it was carried out.
+struct RecoveryPlan {
+    /// Whether the plan was executed.
     done: bool,
     partitions: Vec<PartitionRecovery>,
 }
@@ -57,9 +56,9 @@ struct Plan {
 struct PartitionRecovery {
     topic: String,
     partition: i32,
-    /// The replica that it goes on with.
+    /// The replica to recover from.
     survivor: Option<OfflineReplica>,
-    /// Nodes that run, and have not said what they have.
+    /// Live nodes that have not reported the state of their replica.
     silent: Vec<i32>,
 }
 
@@ -86,15 +85,15 @@ impl PartitionRecovery {
     }
 }
 
-impl Report for Plan {
+impl Report for RecoveryPlan {
     fn draw(&self, page: &mut Page) {
         if self.partitions.is_empty() {
             return page.line(Cell::plain("all partitions have a leader"));
         }
         Table::of(&self.partitions)
             .column("partition", |step| Cell::strong(step.name()))
-            .column(">surviving node", |step| Cell::some(step.survivor.map(|it| it.node)))
-            .column(">end offset", |step| Cell::some(step.survivor.map(|it| it.end)))
+            .column(">surviving node", |step| Cell::or_dash(step.survivor.map(|it| it.node)))
+            .column(">end offset", |step| Cell::or_dash(step.survivor.map(|it| it.end)))
             .column("", |step| Cell::plain(step.remark()))
             .draw(page);
         page.line(Cell::plain(match self.done {
@@ -104,7 +103,7 @@ impl Report for Plan {
     }
 }
 
-fn is_named(partition: &DegradedPartition, name: &str) -> bool {
+fn matches_name(partition: &DegradedPartition, name: &str) -> bool {
     partition.topic == name || partition.name() == name
 }
 
@@ -112,16 +111,18 @@ fn leaderless(status: &Status) -> impl Iterator<Item = &DegradedPartition> {
     status.lacking.iter().filter(|it| it.leader.is_none())
 }
 
-/// What each partition goes on with. None is chosen while a node that runs may have more.
+/// Chooses each partition's surviving replica. Chooses none until all live replicas have reported, because one may have
+/// more records.
 fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<PartitionRecovery> {
-    let is_meant = |it: &&DegradedPartition| names.is_empty() || names.iter().any(|name| is_named(it, name));
-    let may_be = |id: i32| node.is_none_or(|node| node == id);
+    let is_selected = |it: &&DegradedPartition| names.is_empty() || names.iter().any(|name| matches_name(it, name));
+    let is_allowed = |id: i32| node.is_none_or(|node| node == id);
     let step = |it: &DegradedPartition| {
         let running = status.nodes.iter().filter(|node| node.lives).map(|node| node.id);
-        let is_silent =
-            |id: &i32| may_be(*id) && it.replicas.contains(id) && it.stranded.iter().all(|told| told.node != *id);
+        let is_silent = |id: &i32| {
+            is_allowed(*id) && it.replicas.contains(id) && it.stranded.iter().all(|replica| replica.node != *id)
+        };
         let silent: Vec<i32> = running.filter(is_silent).collect();
-        let best = it.stranded.iter().copied().find(|told| may_be(told.node));
+        let best = it.stranded.iter().copied().find(|replica| is_allowed(replica.node));
         PartitionRecovery {
             topic: it.topic.clone(),
             partition: it.partition,
@@ -129,42 +130,42 @@ fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<PartitionRe
             silent,
         }
     };
-    leaderless(status).filter(is_meant).map(step).collect()
+    leaderless(status).filter(is_selected).map(step).collect()
 }
 
-/// How the cluster stands once something is so, or has had the time for it.
-async fn status_when(cluster: &ClusterArgs, is_so: impl Fn(&Status) -> bool) -> Result<Status, ToolError> {
-    let begun = Instant::now();
+/// Polls the cluster status until `is_done` or the timeout, and returns the last status.
+async fn poll_status(cluster: &ClusterArgs, is_done: impl Fn(&Status) -> bool) -> Result<Status, ToolError> {
+    let started = Instant::now();
     loop {
-        let status = status::ask(cluster).await?;
-        if is_so(&status) || begun.elapsed() >= TOLD_WITHIN {
+        let status = status::fetch(cluster).await?;
+        if is_done(&status) || started.elapsed() >= STATUS_TIMEOUT {
             return Ok(status);
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Has the partitions founded anew, and answers those that have no leader after that.
-async fn carry_out(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Result<Vec<String>, ToolError> {
-    let mut together: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
+/// Recovers the partitions, and returns those that still have no leader.
+async fn execute(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Result<Vec<String>, ToolError> {
+    let mut requests: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
     for (step, survivor) in steps.iter().filter_map(|step| Some((step, step.survivor?))) {
-        together
+        requests
             .entry((&step.topic, survivor.node))
             .or_default()
             .push(step.partition);
     }
     let brokers = cluster.connect().await?;
-    for ((topic, node), partitions) in together {
-        for some in partitions.chunks(MAX_RECORDS_PER_OPERATION) {
-            brokers.recover(topic, some, node).await?;
+    for ((topic, node), partitions) in requests {
+        for chunk in partitions.chunks(MAX_RECORDS_PER_OPERATION) {
+            brokers.recover(topic, chunk, node).await?;
         }
     }
     let left = |status: &Status| {
         let without: BTreeSet<String> = leaderless(status).map(DegradedPartition::name).collect();
         steps.iter().filter(move |step| without.contains(&step.name()))
     };
-    let is_over = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
-    let leaderless: Vec<_> = left(&status_when(cluster, is_over).await?)
+    let is_done = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
+    let leaderless: Vec<_> = left(&poll_status(cluster, is_done).await?)
         .map(PartitionRecovery::name)
         .collect();
     if let Err(error) = find_remote_ends(&brokers, steps, &leaderless).await {
@@ -187,7 +188,8 @@ async fn carry_out(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Re
     Ok(leaderless)
 }
 
-/// A tiered partition continues at the end of its remote log if the survivor lacks that. Those in `leaderless` may still wait for the store.
+/// A tiered partition continues at the end of its remote log if the survivor's log ends earlier. Partitions in
+/// `leaderless` may still be waiting for the store.
 async fn find_remote_ends(
     brokers: &Cluster,
     steps: &mut [PartitionRecovery],
@@ -222,8 +224,8 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
     }
     block_on(async {
         let steps = |status: &Status| plan(status, &args.names, args.node);
-        let have_all_told = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
-        let status = status_when(&args.cluster, have_all_told).await?;
+        let all_reported = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
+        let status = poll_status(&args.cluster, all_reported).await?;
         if status.controller.is_none() {
             return Err(ToolError::failed(
                 "the cluster has no controller: restart the missing nodes. If they are permanently lost, stop the others and run `weir \
@@ -233,7 +235,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         if let Some(name) = args
             .names
             .iter()
-            .find(|name| !leaderless(&status).any(|it| is_named(it, name)))
+            .find(|name| !leaderless(&status).any(|it| matches_name(it, name)))
         {
             return Err(ToolError::Failed(format!(
                 "{name} matches no partition without a leader; `weir cluster status` lists those"
@@ -241,16 +243,19 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         }
         let mut partitions = steps(&status);
         let left = match args.accept_loss {
-            true => carry_out(&args.cluster, &mut partitions).await?,
+            true => execute(&args.cluster, &mut partitions).await?,
             false => Vec::new(),
         };
-        args.output.show(&Plan {
+        args.output.show(&RecoveryPlan {
             done: args.accept_loss,
             partitions,
         })?;
         match left.is_empty() {
             true => Ok(()),
-            false => Err(ToolError::Failed(format!("still without a leader: {}", named(&left)))),
+            false => Err(ToolError::Failed(format!(
+                "still without a leader: {}",
+                short_list(&left)
+            ))),
         }
     })
 }

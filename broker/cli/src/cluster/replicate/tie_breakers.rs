@@ -4,13 +4,13 @@ use client::Cluster;
 use client::admin::{TieBreakerChange, TopicPartition};
 use serde::Serialize;
 
-use super::{LOOK_EACH, MOVED_AT_ONCE, ReplicateArgs};
+use super::{PARTITIONS_PER_REQUEST, POLL_INTERVAL, ReplicateArgs};
 use crate::error::ToolError;
 use crate::output::{Cell, Page, Report, human_bytes};
 
 #[derive(Debug, Serialize)]
 struct TieBreakerReport {
-    /// Partitions that had none.
+    /// The number of partitions that had no tie-breaker.
     partitions: usize,
     /// Their total size; unknown if a broker does not respond.
     bytes: Option<u64>,
@@ -23,9 +23,9 @@ impl Report for TieBreakerReport {
             true => ("tie-breakers to add", "data to copy"),
             false => ("tie-breakers added", "data copied"),
         };
-        page.facts([
+        page.fields([
             (partitions, Cell::plain(self.partitions)),
-            (bytes, Cell::some(self.bytes.map(human_bytes))),
+            (bytes, Cell::or_dash(self.bytes.map(human_bytes))),
         ]);
     }
 }
@@ -49,11 +49,11 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
     let sizes = cluster.disks().await?.sizes;
     let bytes = sizes.map(|sizes| targets.iter().filter_map(|(name, _)| sizes.get(name)).sum());
     if !args.dry_run && !targets.is_empty() {
-        for some in targets.chunks(MOVED_AT_ONCE) {
-            cluster.reassign_with(some, Some(TieBreakerChange::Add)).await?;
+        for chunk in targets.chunks(PARTITIONS_PER_REQUEST) {
+            cluster.reassign_with(chunk, Some(TieBreakerChange::Add)).await?;
         }
         args.output
-            .tell("waiting for the tie-breakers to catch up; Ctrl-C does not cancel the copying");
+            .note("waiting for the tie-breakers to catch up; Ctrl-C does not cancel the copying");
         await_added(cluster, &targets).await?;
     }
     args.output.show(&TieBreakerReport {
@@ -64,22 +64,22 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
 }
 
 async fn await_added(cluster: &Cluster, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ToolError> {
-    /// A broker's metadata may lag behind the controller's for so many polls.
-    const MAX_POLLS_WITHOUT: usize = 50;
-    let mut polls_without = 0;
+    /// How many polls may miss a tie-breaker, because a broker's metadata can lag behind the controller's.
+    const MAX_STALE_POLLS: usize = 50;
+    let mut stale_polls = 0;
     loop {
         let states = cluster.tie_breakers().await?;
         let is_added = |name: &TopicPartition| states.get(name).is_some_and(|it| it.broker.is_some());
         match targets.iter().find(|(name, _)| !is_added(name)) {
-            Some(((topic, index), _)) if polls_without == MAX_POLLS_WITHOUT => {
+            Some(((topic, index), _)) if stale_polls == MAX_STALE_POLLS => {
                 return Err(ToolError::Failed(format!(
                     "{topic}-{index} has no tie-breaker: it was changed meanwhile, or the controller does not support them"
                 )));
             }
-            Some(_) => polls_without += 1,
+            Some(_) => stale_polls += 1,
             None if targets.iter().any(|(name, _)| states[name].is_moving) => {}
             None => return Ok(()),
         }
-        tokio::time::sleep(LOOK_EACH).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -17,8 +17,7 @@ use crate::progress::Progress;
 
 /// Reading stops at this many keys, which take about 300 MB.
 const MAX_KEYS: usize = 10_000_000;
-/// A terminal shows progress from this many records on.
-const PROGRESS_FROM: u64 = 100_000;
+const MIN_RECORDS_FOR_PROGRESS: u64 = 100_000;
 
 /// Counts of keys that are not deleted. A key counts once for each partition that has it.
 #[derive(Debug, Default)]
@@ -29,11 +28,11 @@ pub(super) struct KeyCounts {
     /// Each record without a key counts too.
     pub(super) invalid_keys: u64,
     pub(super) invalid_values: u64,
-    /// With an `expires` header that is in the past, in the future, or not a number.
+    /// Keys whose `expires` header is in the past, in the future, or not a number, respectively.
     pub(super) expired: u64,
     pub(super) expiring: u64,
     pub(super) invalid_expires: u64,
-    /// Without an expiry of their own, and older than `kv.ttl.ms`.
+    /// Keys without a per-row expiry that are older than `kv.ttl.ms`.
     pub(super) past_ttl: u64,
     /// Reading stopped before the end.
     pub(super) is_partial: bool,
@@ -61,8 +60,9 @@ struct TableRules {
 }
 
 impl KeyCounts {
-    /// Reads the records of a topic that is to have these settings: the committed ones, then those from the first open transaction on.
-    pub(super) async fn take(
+    /// Scans a topic as if it had these settings: first the committed records, then those from the first open
+    /// transaction on.
+    pub(super) async fn scan(
         cluster: &Arc<Cluster>,
         topic: &Topic,
         settings: &Settings,
@@ -76,10 +76,10 @@ impl KeyCounts {
             ttl_ms,
         };
         let offsets = async |spec, committed| {
-            let asked: Vec<_> = (0..partitions)
+            let specs: Vec<_> = (0..partitions)
                 .map(|index| ((topic.name.clone(), index), spec))
                 .collect();
-            let offsets = cluster.offsets(&asked, committed).await?.into_values();
+            let offsets = cluster.offsets(&specs, committed).await?.into_values();
             Ok::<Vec<i64>, ToolError>(offsets.map(|offset| offset.unwrap_or(0)).collect())
         };
         // In this order, a last stable offset is below the high watermark only if a transaction is open.
@@ -100,7 +100,7 @@ impl KeyCounts {
             has_open_transactions: !undecided.is_empty(),
             ..KeyCounts::default()
         };
-        let progress = Progress::records(Some(total), total >= PROGRESS_FROM);
+        let progress = Progress::records(Some(total), total >= MIN_RECORDS_FOR_PROGRESS);
         let (hasher, mut latest) = (RandomState::new(), HashMap::<u64, LatestRecord>::new());
         let (mut records, mut bytes) = (0, 0);
         for (spans, committed) in [(decided, true), (undecided, false)] {
@@ -184,7 +184,7 @@ impl TableRules {
         LatestRecord {
             misplaced: std::array::from_fn(|at| KeyPartitioner::ALL[at].partition(key, self.partitions) != partition),
             invalid_key: !self.rows.layout.keys.fits(key),
-            invalid_value: !self.rows.is_value(value),
+            invalid_value: !self.rows.is_valid_value(value),
             expired: expiry.map(|expiry| expiry <= self.now_ms),
             invalid_expires: header.is_some_and(|header| !is_number(header)),
             past_ttl: expiry.is_none() && self.ttl_ms.is_some_and(is_past),

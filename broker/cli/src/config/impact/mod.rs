@@ -1,6 +1,6 @@
 //! What a config change would delete or hide, determined before it is made.
 //!
-//! A check that cannot be made is a warning too, never an error: the user may have the right to alter a topic but not to read it.
+//! A failed check is a warning, never an error: the user may have permission to alter a topic but not to read it.
 
 mod key_scan;
 mod retention;
@@ -18,12 +18,12 @@ use weir_config::properties::topic_property;
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::remote::report::ENABLE;
+use crate::remote::report::TIERING_SETTING;
 pub(crate) use retention::record_count;
 
 pub(super) const PARTITIONER: &str = "kv.partitioner";
-/// The topic settings whose change can delete or hide records, or that decide which ones.
-const CHECKED: [&str; 11] = [
+/// The topic settings that affect which records are deleted or hidden.
+const RISKY_SETTINGS: [&str; 11] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
@@ -34,38 +34,38 @@ const CHECKED: [&str; 11] = [
     "kv.value",
     "kv.invalid",
     PARTITIONER,
-    ENABLE,
+    TIERING_SETTING,
 ];
 
 /// The consequences of a change.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Impact {
-    /// Losses that the change asks for. Without a terminal they are printed, and the change is made.
+    /// Intended data loss. Without a terminal it is printed, and the change is applied.
     pub(super) warnings: Vec<String>,
-    /// Losses that are side effects. The change needs the user's consent.
-    pub(super) objections: Vec<String>,
+    /// Data loss as a side effect. The user must confirm the change.
+    pub(super) blockers: Vec<String>,
     /// The partitioner to set along with the change, because the topic's keys were written with it.
     pub(super) partitioner: Option<KeyPartitioner>,
 }
 
-/// Whether a change can have an impact at all.
-pub(super) fn is_checked(resource: &Resource, change: &ConfigChange) -> bool {
+/// Whether a change could delete or hide records.
+pub(super) fn is_risky(resource: &Resource, change: &ConfigChange) -> bool {
     topic_setting(resource, change).is_some()
 }
 
-/// The checked topic setting that a change sets, or whose default it sets.
+/// Returns the risky topic setting that a change affects, directly or through a broker default.
 fn topic_setting(resource: &Resource, change: &ConfigChange) -> Option<&'static str> {
-    CHECKED.into_iter().find(|name| match resource.kind {
+    RISKY_SETTINGS.into_iter().find(|name| match resource.kind {
         ResourceKind::Topic => *name == change.name(),
         ResourceKind::Broker => synonyms_of(name).iter().any(|synonym| synonym.name == change.name()),
         _ => false,
     })
 }
 
-/// The impact of changes that the broker has validated.
+/// Determines the impact of changes that the broker has already validated.
 pub(super) async fn assess(
     cluster: &Arc<Cluster>,
-    place: &ClusterArgs,
+    args: &ClusterArgs,
     resource: &Resource,
     changes: &[ConfigChange],
 ) -> Impact {
@@ -78,22 +78,24 @@ pub(super) async fn assess(
             false => vec![cluster.topic(&resource.name).await?],
         };
         for topic in topics.iter().filter(|topic| !(is_default && topic.is_internal)) {
-            if let Err(problem) = assess_topic(cluster, place, topic, &changes, is_default, &mut impact).await {
+            if let Err(problem) = assess_topic(cluster, args, topic, &changes, is_default, &mut impact).await {
                 impact
                     .warnings
-                    .push(unchecked(&format!("topic {}", topic.name), problem));
+                    .push(check_failed_warning(&format!("topic {}", topic.name), problem));
             }
         }
         Ok(())
     };
     if let Err(problem) = assessed.await {
-        impact.warnings.push(unchecked(&resource.to_string(), problem));
+        impact
+            .warnings
+            .push(check_failed_warning(&resource.to_string(), problem));
     }
     impact
 }
 
 /// The warning for a check that failed.
-pub(crate) fn unchecked(subject: &str, problem: ToolError) -> String {
+pub(crate) fn check_failed_warning(subject: &str, problem: ToolError) -> String {
     let reason = problem.reason();
     format!("cannot check whether this change deletes or hides records of {subject}: {reason}")
 }
@@ -101,7 +103,7 @@ pub(crate) fn unchecked(subject: &str, problem: ToolError) -> String {
 /// `is_default`: the changes are to the brokers' defaults, so the topic's own settings override them.
 async fn assess_topic(
     cluster: &Arc<Cluster>,
-    place: &ClusterArgs,
+    args: &ClusterArgs,
     topic: &Topic,
     changes: &[ConfigChange],
     is_default: bool,
@@ -124,12 +126,12 @@ async fn assess_topic(
     }
     let may_choose = !is_overridden(PARTITIONER) && changes.iter().all(|it| it.name() != PARTITIONER);
     let of_table = table::assess(cluster, topic, &before, &after, may_choose, impact).await;
-    tiers::assess(cluster, place, topic, &before, &after, impact).await;
-    retention::assess(cluster, place, topic, &before, &after, &mut impact.warnings).await?;
+    tiers::assess(cluster, args, topic, &before, &after, impact).await;
+    retention::assess(cluster, args, topic, &before, &after, &mut impact.warnings).await?;
     of_table
 }
 
-/// The checked changes under their topic-level names, with each unset replaced by the value that then applies.
+/// Returns the risky changes under their topic-level names. Each unset is replaced by the value that would then apply.
 async fn as_topic_changes(
     cluster: &Cluster,
     resource: &Resource,
@@ -145,14 +147,14 @@ async fn as_topic_changes(
             ConfigChange::Set(..) => ConfigChange::Set(owned, value),
             ConfigChange::Append(..) => ConfigChange::Append(owned, value),
             ConfigChange::Subtract(..) => ConfigChange::Subtract(owned, value),
-            ConfigChange::Unset(_) => ConfigChange::Set(owned, fallback(cluster, resource, name).await?),
+            ConfigChange::Unset(_) => ConfigChange::Set(owned, inherited_value(cluster, resource, name).await?),
         });
     }
     Ok(resolved)
 }
 
 /// The value of a topic setting once this resource no longer overrides it.
-async fn fallback(cluster: &Cluster, resource: &Resource, name: &str) -> Result<String, ToolError> {
+async fn inherited_value(cluster: &Cluster, resource: &Resource, name: &str) -> Result<String, ToolError> {
     const THIS_BROKER: ConfigSource = ConfigSource(2);
     const ALL_BROKERS: ConfigSource = ConfigSource(3);
     cluster.metadata(Some(&[]), false).await?;
@@ -194,7 +196,7 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Whether a setting is this word, or is a list that contains it.
-fn has(settings: &Settings, name: &str, word: &str) -> bool {
+fn has_value(settings: &Settings, name: &str, word: &str) -> bool {
     let value = settings.get(name);
     value.is_some_and(|value| items(value).any(|item| item.eq_ignore_ascii_case(word)))
 }

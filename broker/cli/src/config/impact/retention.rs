@@ -4,24 +4,24 @@ use client::Cluster;
 use client::admin::{OffsetSpec, Topic};
 use files::Settings;
 
-use super::{has, limit, lowered, tiers};
+use super::{has_value, limit, lowered, tiers};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::human_bytes;
-use crate::time::show_time;
+use crate::time::format_time;
 
 const POLICY: &str = "cleanup.policy";
 
 pub(super) async fn assess(
     cluster: &Cluster,
-    place: &ClusterArgs,
+    args: &ClusterArgs,
     topic: &Topic,
     before: &Settings,
     after: &Settings,
     warnings: &mut Vec<String>,
 ) -> Result<(), ToolError> {
     let lowered_under = |policy: &str, name: &str| {
-        let in_force = |settings| limit(settings, name).filter(|_| has(settings, POLICY, policy));
+        let in_force = |settings| limit(settings, name).filter(|_| has_value(settings, POLICY, policy));
         lowered(in_force(before), in_force(after))
     };
     let retention_ms = lowered_under("delete", "retention.ms");
@@ -35,7 +35,7 @@ pub(super) async fn assess(
         return Ok(());
     }
     match lag_ms {
-        Some(_) if !has(before, POLICY, "compact") => warnings.push(format!(
+        Some(_) if !has_value(before, POLICY, "compact") => warnings.push(format!(
             "compaction will delete all but the latest record of each key in {name}, and all records without a key; the topic has up \
              to {records} records"
         )),
@@ -50,9 +50,9 @@ pub(super) async fn assess(
         if older > 0 {
             warnings.push(format!(
                 "retention.ms={ms} will delete up to {older} of the {records} records of {name}: those written before {}",
-                show_time(cutoff)
+                format_time(cutoff)
             ));
-        } else if !has(before, POLICY, "delete") {
+        } else if !has_value(before, POLICY, "delete") {
             warnings.push(format!(
                 "retention.ms={ms} will apply to {name}: each of its {records} records is deleted at that age, even the latest of a key"
             ));
@@ -61,7 +61,7 @@ pub(super) async fn assess(
     if let Some(bytes) = retention_bytes {
         let sizes = match tiers::is_tiered(before) && tiers::is_tiered(after) {
             true => Vec::from_iter(
-                tiers::of_partitions(cluster, place, topic)
+                tiers::partition_tiers(cluster, args, topic)
                     .await?
                     .iter()
                     .map(|it| it.total_bytes),
@@ -95,8 +95,8 @@ async fn count_before(cluster: &Cluster, topic: &Topic, until: OffsetSpec) -> Re
     // No retries: an offline partition must not delay the change that frees its disk.
     let offsets = async |spec| -> Result<Vec<Option<i64>>, ToolError> {
         let partitions = topic.partitions.iter();
-        let asked: Vec<_> = partitions.map(|it| ((topic.name.clone(), it.index), spec)).collect();
-        let found = cluster.offsets_at_hand(&asked).await?;
+        let specs: Vec<_> = partitions.map(|it| ((topic.name.clone(), it.index), spec)).collect();
+        let found = cluster.offsets_at_hand(&specs).await?;
         Ok(found.into_values().collect::<Result<_, _>>()?)
     };
     let (starts, limits) = (offsets(OffsetSpec::Earliest).await?, offsets(until).await?);

@@ -8,11 +8,11 @@ use files::Settings;
 use model::KeyPartitioner;
 
 use super::key_scan::KeyCounts;
-use super::{Impact, PARTITIONER, has, limit, lowered};
+use super::{Impact, PARTITIONER, has_value, limit, lowered};
 use crate::error::ToolError;
 
-/// A partitioner is taken to be the producers' if it misplaces at most one key in this many.
-const FITS_ALL_BUT_ONE_IN: u64 = 10;
+/// Producers are assumed to have used a partitioner if it misplaces at most one key in this many.
+const MIN_KEYS_PER_MISPLACED: u64 = 10;
 
 /// `may_choose`: the user has not set `kv.partitioner`.
 pub(super) async fn assess(
@@ -23,7 +23,7 @@ pub(super) async fn assess(
     may_choose: bool,
     impact: &mut Impact,
 ) -> Result<(), ToolError> {
-    let is_table = |settings| has(settings, "kv.enable", "true");
+    let is_table = |settings| has_value(settings, "kv.enable", "true");
     let ttl_ms = |settings| limit(settings, "kv.ttl.ms").filter(|ms| *ms > 0 && is_table(settings));
     let lowered_ttl_ms = lowered(ttl_ms(before), ttl_ms(after));
     let is_enabled = is_table(after) && !is_table(before);
@@ -33,7 +33,7 @@ pub(super) async fn assess(
     }
     let (name, scan) = (
         &topic.name,
-        KeyCounts::take(cluster, topic, after, lowered_ttl_ms).await?,
+        KeyCounts::scan(cluster, topic, after, lowered_ttl_ms).await?,
     );
     if scan.is_partial {
         let warning = format!("only the first {} keys of {name} were checked", scan.keys);
@@ -57,9 +57,7 @@ pub(super) async fn assess(
         impact.partitioner = better_partitioner(&scan, partitioner).filter(|_| may_choose);
         partitioner = impact.partitioner.unwrap_or(partitioner);
         let misplaced = misplaced_keys(name, &scan, partitioner);
-        impact
-            .objections
-            .extend(misplaced.map(|text| text + &listing_hint(name)));
+        impact.blockers.extend(misplaced.map(|text| text + &listing_hint(name)));
         check_records(name, &scan, after, impact);
     } else if is_repartitioned {
         impact.warnings.extend(misplaced_keys(name, &scan, partitioner));
@@ -76,7 +74,7 @@ fn misplaced_by(scan: &KeyCounts, partitioner: KeyPartitioner) -> u64 {
 fn better_partitioner(scan: &KeyCounts, current: KeyPartitioner) -> Option<KeyPartitioner> {
     let all = KeyPartitioner::ALL.iter().copied();
     let (best, misplaced) = all.zip(scan.misplaced).min_by_key(|(_, misplaced)| *misplaced)?;
-    (misplaced < misplaced_by(scan, current) && misplaced * FITS_ALL_BUT_ONE_IN <= scan.keys).then_some(best)
+    (misplaced < misplaced_by(scan, current) && misplaced * MIN_KEYS_PER_MISPLACED <= scan.keys).then_some(best)
 }
 
 fn misplaced_keys(name: &str, scan: &KeyCounts, partitioner: KeyPartitioner) -> Option<String> {
@@ -101,13 +99,13 @@ fn listing_hint(name: &str) -> String {
     format!("\n  after the change, `weir kv skipped {name}` lists them")
 }
 
-/// Adds what a new table makes of keys, values and headers.
+/// Reports the records that a new table would hide or delete because of their keys, values or headers.
 fn check_records(name: &str, scan: &KeyCounts, settings: &Settings, impact: &mut Impact) {
-    let skips = has(settings, "kv.invalid", "skip");
+    let skips = has_value(settings, "kv.invalid", "skip");
     let setting = |name: &str| format!("{name}={}", settings.get(name).map_or("", String::as_str));
     let mut add = |count: u64, needs_consent: bool, problem: &str| {
         let list = match needs_consent {
-            true => &mut impact.objections,
+            true => &mut impact.blockers,
             false => &mut impact.warnings,
         };
         list.extend((count > 0).then(|| format!("{count} of the records of {name} {problem}")));

@@ -5,16 +5,17 @@ use client::admin::Topic;
 use files::Settings;
 use weir_health::remote::Tiers;
 
-use super::{Impact, has};
+use super::{Impact, has_value};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::human_bytes;
-use crate::remote::report::{self, ENABLE};
+use crate::remote::report::{self, TIERING_SETTING};
 
-/// The broker accepts disabling only if it deletes the remote log. Consent to that may have been set long ago, so ask again.
+/// The broker disables tiering only if the topic allows deleting the remote log. That may have been set long ago, so
+/// ask for confirmation.
 pub(super) async fn assess(
     cluster: &Cluster,
-    place: &ClusterArgs,
+    args: &ClusterArgs,
     topic: &Topic,
     before: &Settings,
     after: &Settings,
@@ -23,12 +24,12 @@ pub(super) async fn assess(
     if !is_tiered(before) || is_tiered(after) {
         return;
     }
-    let deletes = format!("{ENABLE}=false deletes the remote log of {}", topic.name);
-    let tiers = match of_partitions(cluster, place, topic).await {
+    let deletes = format!("{TIERING_SETTING}=false deletes the remote log of {}", topic.name);
+    let tiers = match partition_tiers(cluster, args, topic).await {
         Ok(tiers) => tiers,
         Err(error) => {
             let loss = "all records that are not on the brokers' disks are lost, and their number is unknown";
-            return impact.objections.push(format!("{deletes}: {loss}: {}", error.reason()));
+            return impact.blockers.push(format!("{deletes}: {loss}: {}", error.reason()));
         }
     };
     let size = human_bytes(tiers.iter().map(|it| it.remote_bytes).sum());
@@ -37,7 +38,7 @@ pub(super) async fn assess(
         0 => impact.warnings.push(format!(
             "{deletes} ({size}); the leaders' disks have all its records at the moment"
         )),
-        lost => impact.objections.push(format!(
+        lost => impact.blockers.push(format!(
             "{deletes} ({size}): up to {lost} records that are only in the store are lost; to keep them and stop uploading, set \
              remote.log.copy.disable=true instead"
         )),
@@ -45,16 +46,16 @@ pub(super) async fn assess(
 }
 
 pub(super) fn is_tiered(settings: &Settings) -> bool {
-    has(settings, ENABLE, "true")
+    has_value(settings, TIERING_SETTING, "true")
 }
 
 /// The tiers of all partitions of a tiered topic.
-pub(super) async fn of_partitions(
+pub(super) async fn partition_tiers(
     cluster: &Cluster,
-    place: &ClusterArgs,
+    args: &ClusterArgs,
     topic: &Topic,
 ) -> Result<Vec<Tiers>, ToolError> {
-    let report = report::ask(cluster, place).await?;
+    let report = report::fetch(cluster, args).await?;
     let tiered = report.and_then(|mut it| it.topics.remove(&topic.name));
     match tiered.filter(|it| it.is_complete()) {
         Some(tiered) => Ok(tiered.reported.into_values().collect()),

@@ -1,18 +1,18 @@
-//! The cluster's health, its topics, and settings that are at odds with each other.
+//! Checks of cluster health, topics and conflicting settings.
 
 use std::collections::BTreeSet;
 
 use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
-use crate::cluster::status::named;
+use crate::cluster::status::short_list;
 use crate::doctor::facts::{Broker, Facts, Topic};
 
-/// With fewer replicas a partition stops when one is away.
-const REDUNDANT_FROM: usize = 3;
-/// Clocks that differ by so many seconds are not kept in step.
-const CLOCKS_APART: i64 = 3;
-/// What clients meet differently at each broker, where brokers differ in it.
-const ALIKE: [&str; 17] = [
+/// With fewer replicas, a partition is unavailable if one is down.
+const MIN_SAFE_REPLICAS: usize = 3;
+/// A clock difference this large means that the clocks are not synchronized.
+const MAX_CLOCK_SKEW_SECS: i64 = 3;
+/// Settings that should be equal on all brokers, because clients would notice a difference.
+const UNIFORM_SETTINGS: [&str; 17] = [
     "allow.everyone.if.no.acl.found",
     "authorizer.class.name",
     "auto.create.topics.enable",
@@ -32,11 +32,10 @@ const ALIKE: [&str; 17] = [
     "write.caching",
 ];
 
-pub(super) fn of_health(facts: &Facts, notes: &mut Findings) {
+pub(super) fn check_health(facts: &Facts, out: &mut Findings) {
     if let Some(why) = &facts.unreachable {
         let (detail, step) = why.split_once('\n').unwrap_or((why, "check the broker's log"));
-        notes
-            .about("the cluster")
+        out.for_subject("the cluster")
             .add(Problem, "unreachable", detail, step.trim());
     }
     for (subject, it) in &facts.health {
@@ -44,47 +43,49 @@ pub(super) fn of_health(facts: &Facts, notes: &mut Findings) {
             weir_health::Severity::Problem => Problem,
             weir_health::Severity::Warning => Warning,
         };
-        notes.about(subject).add(severity, &it.kind, &it.detail, &it.step);
+        out.for_subject(subject).add(severity, &it.kind, &it.detail, &it.step);
     }
 }
 
-pub(super) fn of_topics(facts: &Facts, notes: &mut Findings) {
-    let mut of_those = |has_it: &dyn Fn(&Topic) -> bool, severity, kind, detail, step| {
-        let those = facts.topics.iter().filter(|topic| has_it(topic));
-        let names: Vec<String> = those.map(|topic| topic.name.clone()).collect();
+pub(super) fn check_topics(facts: &Facts, out: &mut Findings) {
+    let mut report_if = |predicate: &dyn Fn(&Topic) -> bool, severity, kind, detail, step| {
+        let matching = facts.topics.iter().filter(|topic| predicate(topic));
+        let names: Vec<String> = matching.map(|topic| topic.name.clone()).collect();
         if !names.is_empty() {
-            notes.about(named(&names)).add(severity, kind, detail, step);
+            out.for_subject(short_list(&names)).add(severity, kind, detail, step);
         }
     };
-    of_those(
+    report_if(
         &|topic| topic.min_in_sync > Some(topic.replicas),
         Problem,
         "min_insync_above_replicas",
         "min.insync.replicas exceeds the replication factor, so every acks=all write is rejected",
         "lower it with `weir topic alter NAME --set min.insync.replicas=1`; writes still wait for a majority",
     );
-    of_those(
-        &|topic| topic.replicas >= REDUNDANT_FROM && topic.min_in_sync == Some(topic.replicas),
+    report_if(
+        &|topic| topic.replicas >= MIN_SAFE_REPLICAS && topic.min_in_sync == Some(topic.replicas),
         Warning,
         "min_insync_is_all",
         "min.insync.replicas equals the replication factor, so acks=all writes are rejected whenever a broker restarts",
         "lower it by one with `weir topic alter NAME --set min.insync.replicas=N`",
     );
-    of_those(
-        &|topic| facts.brokers.len() >= REDUNDANT_FROM && topic.replicas < REDUNDANT_FROM && !topic.has_tie_breakers,
+    report_if(
+        &|topic| {
+            facts.brokers.len() >= MIN_SAFE_REPLICAS && topic.replicas < MIN_SAFE_REPLICAS && !topic.has_tie_breakers
+        },
         Warning,
         "few_replicas",
         "with fewer than three replicas and no tie-breaker, a partition is unavailable whenever one of its brokers is down",
         "add replicas with `weir cluster replicate`, or tie-breakers to those with two with `weir cluster replicate --tie-breakers`",
     );
-    of_those(
-        &|topic| topic.caches && topic.replicas == 1,
+    report_if(
+        &|topic| topic.write_caching && topic.replicas == 1,
         Advice,
         "caching_alone",
         "with write.caching and one replica, a power failure loses acknowledged records",
         "unless this is intended, run `weir topic alter NAME --set write.caching=false`",
     );
-    of_those(
+    report_if(
         &|topic| topic.is_compressed_table,
         Advice,
         "table_compressed",
@@ -93,42 +94,42 @@ pub(super) fn of_topics(facts: &Facts, notes: &mut Findings) {
     );
 }
 
-/// The brokers beside each other.
-pub(super) fn of_brokers(brokers: &[Broker], count: Option<usize>, notes: &mut Findings) {
+/// Compares the brokers with each other.
+pub(super) fn check_brokers(brokers: &[Broker], count: Option<usize>, out: &mut Findings) {
     if count == Some(2) {
         let detail = "a cluster of two brokers loses its majority if either one stops";
-        notes.add(Warning, "two_brokers", detail, "add a third broker");
+        out.add(Warning, "two_brokers", detail, "add a third broker");
     }
     let without_rack = brokers.iter().filter(|it| it.rack.is_none());
     let without_rack: Vec<String> = without_rack.map(|it| format!("broker {}", it.id)).collect();
     if (1..brokers.len()).contains(&without_rack.len()) {
         let detail = format!(
             "broker.rack is set on some brokers, but not on {}",
-            named(&without_rack)
+            short_list(&without_rack)
         );
-        notes.add(Warning, "racks_partly", detail, "set broker.rack on all brokers");
+        out.add(Warning, "racks_partly", detail, "set broker.rack on all brokers");
     }
-    let told = || brokers.iter().filter(|it| !it.settings.is_empty());
-    for name in ALIKE {
-        if told().map(|it| it.text(name)).collect::<BTreeSet<_>>().len() > 1 {
-            let each: Vec<String> = told()
-                .map(|it| format!("{:?} on broker {}", it.text(name), it.id))
+    let described = || brokers.iter().filter(|it| !it.settings.is_empty());
+    for name in UNIFORM_SETTINGS {
+        if described().map(|it| it.setting(name)).collect::<BTreeSet<_>>().len() > 1 {
+            let each: Vec<String> = described()
+                .map(|it| format!("{:?} on broker {}", it.setting(name), it.id))
                 .collect();
             let detail = format!("{name} is {}", each.join(", "));
-            notes.add(Warning, "settings_differ", detail, "use the same value on all brokers");
+            out.add(Warning, "settings_differ", detail, "use the same value on all brokers");
         }
     }
 }
 
-/// One broker of so many.
-pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Findings) {
+/// Checks one broker's settings. `count` is the cluster size, if known.
+pub(super) fn check_settings(broker: &Broker, count: Option<usize>, out: &mut Findings) {
     let number = |name: &str| broker.value::<i64>(name);
     if let Some((wanted, brokers)) = number("default.replication.factor").zip(count)
         && wanted > brokers as i64
     {
         let detail =
             format!("default.replication.factor is {wanted}, but there are {brokers} brokers, so topic creation fails");
-        notes.add(Warning, "replicas_above_brokers", detail, "lower it, or add brokers");
+        out.add(Warning, "replicas_above_brokers", detail, "lower it, or add brokers");
     }
     if let Some((batch, request)) = number("message.max.bytes").zip(number("socket.request.max.bytes"))
         && batch > request
@@ -137,18 +138,18 @@ pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Fin
             "message.max.bytes allows {batch} bytes, but a request larger than {request} bytes closes its connection"
         );
         let step = "raise socket.request.max.bytes above message.max.bytes";
-        notes.add(Warning, "batch_above_request", detail, step);
+        out.add(Warning, "batch_above_request", detail, step);
     }
-    if broker.text("log.cleaner.enable") == "false" {
+    if broker.setting("log.cleaner.enable") == "false" {
         let detail = "log.cleaner.enable is false, so compacted topics and group offsets grow without bound";
-        notes.add(Warning, "cleaner_off", detail, "remove that setting");
+        out.add(Warning, "cleaner_off", detail, "remove that setting");
     }
-    if let Some(ahead) = broker.clock_ahead.filter(|it| it.abs() >= CLOCKS_APART) {
+    if let Some(ahead) = broker.clock_skew_secs.filter(|it| it.abs() >= MAX_CLOCK_SKEW_SECS) {
         let way = if ahead > 0 { "ahead of" } else { "behind" };
         let detail = format!("its clock is {} s {way} this host's", ahead.abs());
         let step =
             "run chrony or systemd-timesyncd on both hosts: retention, tokens and certificates depend on the clock";
-        notes.add(Warning, "clocks_differ", detail, step);
+        out.add(Warning, "clocks_differ", detail, step);
     }
     let in_ms = |name, unit: i64| Some(number(name)?.saturating_mul(unit));
     let records = in_ms("log.retention.ms", 1).or_else(|| in_ms("log.retention.minutes", 60_000));
@@ -158,10 +159,10 @@ pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Fin
     {
         let detail = "records are retained longer than committed offsets, so an idle group can lose its position while its records still exist";
         let step = "raise offsets.retention.minutes to match the log retention";
-        notes.add(Advice, "offsets_expire_first", detail, step);
+        out.add(Advice, "offsets_expire_first", detail, step);
     }
     if number("weir.scrub.bytes.per.second") == Some(0) {
         let detail = "scrubbing is disabled, so corruption is detected only when a consumer reads it";
-        notes.add(Advice, "scrub_off", detail, "remove weir.scrub.bytes.per.second=0");
+        out.add(Advice, "scrub_off", detail, "remove weir.scrub.bytes.per.second=0");
     }
 }

@@ -12,74 +12,72 @@ use serde::Serialize;
 
 use super::facts::Facts;
 
-/// How bad it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
-    /// Data is in danger, or clients are refused, now or within days.
+    /// Data is at risk or clients are rejected, now or within days.
     Problem,
-    /// The next fault, or more load, makes it a problem.
+    /// Becomes a problem after the next failure, or under more load.
     Warning,
-    /// It may be meant so.
+    /// May be intentional.
     Advice,
 }
 
-/// Something to change.
+/// An issue and its remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     pub(super) severity: Severity,
-    /// A word for programs.
+    /// A machine-readable identifier.
     pub(super) kind: String,
-    /// What it is about.
+    /// The affected brokers, topics or directories.
     pub(super) subject: String,
-    /// What is wrong.
+    /// A description of the issue.
     pub(super) detail: String,
-    /// What helps.
+    /// The suggested remedy.
     pub(super) step: String,
 }
 
-/// Collects findings.
 #[derive(Default)]
 struct Findings {
-    /// Of those that come next.
+    /// The subject of the findings that are added next.
     subject: String,
     findings: Vec<Finding>,
 }
 
-/// What to change, the worst first. Among equals what is wrong now comes before what is open to strangers, that before the disk,
-/// and that before the rest.
-pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
-    let mut notes = Findings::default();
+/// Runs all checks and returns the findings, most severe first. Within a severity, the order is cluster health,
+/// security, disk, then the rest.
+pub(super) fn run_all(facts: &Facts) -> Vec<Finding> {
+    let mut out = Findings::default();
     let broker_of = |id| facts.brokers.iter().find(|it| Some(it.id) == id);
-    cluster::of_health(facts, &mut notes);
+    cluster::check_health(facts, &mut out);
     for broker in &facts.brokers {
-        security::judge(broker, facts.now_ms, notes.about(format!("broker {}", broker.id)));
+        security::check(broker, facts.now_ms, out.for_subject(format!("broker {}", broker.id)));
     }
     for host in &facts.hosts {
-        disk::judge(host, notes.about(host.data_dir.display()));
+        disk::check(host, out.for_subject(host.data_dir.display()));
     }
-    cluster::of_topics(facts, &mut notes);
-    // While one is away, those that are there say nothing of how many there are.
+    cluster::check_topics(facts, &mut out);
+    // If a broker is down, the cluster size is unknown.
     let count = Some(facts.brokers.len()).filter(|_| facts.health.iter().all(|(_, it)| it.kind != "broker_missing"));
-    cluster::of_brokers(&facts.brokers, count, notes.about("the cluster"));
+    cluster::check_brokers(&facts.brokers, count, out.for_subject("the cluster"));
     for broker in &facts.brokers {
-        cluster::of_settings(broker, count, notes.about(format!("broker {}", broker.id)));
+        cluster::check_settings(broker, count, out.for_subject(format!("broker {}", broker.id)));
     }
     for host in facts.hosts.iter().filter(|host| !host.is_further) {
         let subject = host.broker.map_or("this host".to_owned(), |id| format!("broker {id}"));
-        host::judge(host, broker_of(host.broker), facts.now_ms, notes.about(subject));
+        host::check(host, broker_of(host.broker), facts.now_ms, out.for_subject(subject));
     }
-    notes.findings.sort_by_key(|finding| finding.severity);
-    notes.findings
+    out.findings.sort_by_key(|finding| finding.severity);
+    out.findings
 }
 
 impl Findings {
-    fn about(&mut self, subject: impl ToString) -> &mut Self {
+    fn for_subject(&mut self, subject: impl ToString) -> &mut Self {
         self.subject = subject.to_string();
         self
     }
 
-    /// What is the same for several subjects is one finding.
+    /// Adds a finding. Identical findings for several subjects are merged.
     fn add(&mut self, severity: Severity, kind: &str, detail: impl Into<String>, step: impl Into<String>) {
         let (detail, step) = (detail.into(), step.into());
         let is_same =

@@ -1,12 +1,12 @@
 use super::Severity::{self, Advice, Problem, Warning};
-use super::judge;
-use crate::doctor::facts::{Broker, Facts, Host, Memory, Mount, Process, Syncs, Topic};
+use super::run_all;
+use crate::doctor::facts::{Broker, Facts, Host, Memory, Mount, Process, SyncLatency, Topic};
 
 const GIB: u64 = 1 << 30;
 const DAY_MS: i64 = 86_400_000;
 
-/// Three brokers of which nothing is to be said, and the machine of the first.
-fn sound() -> Facts {
+/// Three healthy brokers, and the host of the first.
+fn healthy_facts() -> Facts {
     let settings = [
         ("listeners", "CLIENTS://:9092,LOCAL://127.0.0.1:9094,NODES://:9093"),
         (
@@ -27,7 +27,7 @@ fn sound() -> Facts {
         id,
         replicas: 100,
         settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
-        clock_ahead: Some(1),
+        clock_skew_secs: Some(1),
         certificates: [("CLIENTS".to_owned(), 30 * DAY_MS)].into(),
         ..Broker::default()
     };
@@ -42,7 +42,7 @@ fn sound() -> Facts {
         }),
         bytes: Some((50 * GIB, 1000 * GIB)),
         inodes: Some((0, 0)),
-        syncs: Some(Ok(Syncs::default())),
+        syncs: Some(Ok(SyncLatency::default())),
         process: Some(Process::default()),
         memory: Some(Memory {
             bytes: 4 * GIB,
@@ -61,7 +61,7 @@ fn sound() -> Facts {
         replicas: 3,
         has_tie_breakers: false,
         min_in_sync: Some(2),
-        caches: true,
+        write_caching: true,
         is_compressed_table: false,
     };
     Facts {
@@ -78,91 +78,91 @@ fn set(facts: &mut Facts, name: &str, value: &str) {
     }
 }
 
-/// One change of what is sound gives this finding, and no other.
+/// Asserts that applying `change` to healthy facts yields exactly this finding.
 #[track_caller]
-fn finds(severity: Severity, kind: &str, change: impl FnOnce(&mut Facts)) {
-    let mut facts = sound();
+fn expect_finding(severity: Severity, kind: &str, change: impl FnOnce(&mut Facts)) {
+    let mut facts = healthy_facts();
     change(&mut facts);
-    let found = judge(&facts);
+    let found = run_all(&facts);
     let said: Vec<_> = found.iter().map(|it| (it.severity, it.kind.as_str())).collect();
     assert_eq!(said, [(severity, kind)], "{found:#?}");
 }
 
 #[track_caller]
-fn finds_on_host(severity: Severity, kind: &str, change: impl FnOnce(&mut Host)) {
-    finds(severity, kind, |facts| change(&mut facts.hosts[0]));
+fn expect_on_host(severity: Severity, kind: &str, change: impl FnOnce(&mut Host)) {
+    expect_finding(severity, kind, |facts| change(&mut facts.hosts[0]));
 }
 
 #[test]
-fn nothing_is_said_of_what_is_sound_or_unknown() {
-    assert_eq!(judge(&sound()), []);
-    let mut unknown = sound();
+fn healthy_or_unknown_facts_yield_no_findings() {
+    assert_eq!(run_all(&healthy_facts()), []);
+    let mut unknown = healthy_facts();
     (unknown.brokers[1], unknown.hosts[0]) = (Broker::default(), Host::default());
-    assert_eq!(judge(&unknown), []);
+    assert_eq!(run_all(&unknown), []);
 }
 
 #[test]
-fn what_lies_below_the_data() {
+fn reports_disk_and_filesystem_problems() {
     for (severity, kind, filesystem) in [
         (Problem, "data_in_memory", "tmpfs"),
         (Problem, "data_in_container", "overlay"),
         (Warning, "filesystem_remote", "nfs4"),
         (Warning, "filesystem_remote", "fuse.sshfs"),
     ] {
-        finds_on_host(severity, kind, |it| {
+        expect_on_host(severity, kind, |it| {
             it.mount.as_mut().unwrap().kind = filesystem.to_owned()
         });
     }
     for (severity, kind, option) in [(Problem, "syncs_unsafe", "nobarrier"), (Warning, "mount_slow", "sync")] {
-        finds_on_host(severity, kind, |it| {
+        expect_on_host(severity, kind, |it| {
             it.mount.as_mut().unwrap().options.push(option.to_owned())
         });
     }
     for (median_ms, slowest_ms) in [(21.0, 30.0), (1.0, 1500.0)] {
-        finds_on_host(Warning, "disk_slow", |it| {
-            it.syncs = Some(Ok(Syncs { median_ms, slowest_ms }))
+        expect_on_host(Warning, "disk_slow", |it| {
+            it.syncs = Some(Ok(SyncLatency { median_ms, slowest_ms }))
         });
     }
-    finds_on_host(Problem, "disk_refuses", |it| it.syncs = Some(Err("no".to_owned())));
-    finds_on_host(Problem, "disk_full", |it| {
+    expect_on_host(Problem, "disk_refuses", |it| it.syncs = Some(Err("no".to_owned())));
+    expect_on_host(Problem, "disk_full", |it| {
         (it.broker, it.bytes) = (None, Some((100 << 20, GIB)))
     });
-    finds_on_host(Warning, "disk_low", |it| {
+    expect_on_host(Warning, "disk_low", |it| {
         (it.broker, it.bytes) = (None, Some((GIB, 20 * GIB)))
     });
-    finds_on_host(Warning, "inodes_low", |it| it.inodes = Some((900, 1 << 20)));
-    finds_on_host(Advice, "kernel_old", |it| it.kernel = Some("5.4.0-1".to_owned()));
-    finds_on_host(Advice, "filesystem_shared", |it| {
+    expect_on_host(Warning, "inodes_low", |it| it.inodes = Some((900, 1 << 20)));
+    expect_on_host(Advice, "kernel_old", |it| it.kernel = Some("5.4.0-1".to_owned()));
+    expect_on_host(Advice, "filesystem_shared", |it| {
         it.mount.as_mut().unwrap().point = "/".into()
     });
-    finds_on_host(Advice, "data_readable", |it| it.mode = Some(0o755));
+    expect_on_host(Advice, "data_readable", |it| it.mode = Some(0o755));
 }
 
 #[test]
-fn limits_memory_and_the_clock() {
-    finds_on_host(Problem, "open_files", |it| {
+fn reports_limit_memory_and_clock_problems() {
+    expect_on_host(Problem, "open_files", |it| {
         it.process.as_mut().unwrap().open_files = 900_000
     });
-    finds_on_host(Warning, "open_files", |it| it.limits.open_files = Some(150));
-    finds_on_host(Advice, "open_files", |it| it.limits.open_files = Some(1024));
-    finds_on_host(Problem, "file_size_limit", |it| it.limits.file_bytes = Some(GIB - 1));
-    finds_on_host(Warning, "address_limit", |it| it.limits.address_bytes = Some(GIB));
-    finds_on_host(Warning, "page_cache_small", |it| {
+    expect_on_host(Warning, "open_files", |it| it.limits.open_files = Some(150));
+    expect_on_host(Advice, "open_files", |it| it.limits.open_files = Some(1024));
+    expect_on_host(Problem, "file_size_limit", |it| it.limits.file_bytes = Some(GIB - 1));
+    expect_on_host(Warning, "address_limit", |it| it.limits.address_bytes = Some(GIB));
+    expect_on_host(Warning, "page_cache_small", |it| {
         it.memory.as_mut().unwrap().available_bytes = 1 << 20
     });
-    finds_on_host(Warning, "swapped", |it| {
+    expect_on_host(Warning, "swapped", |it| {
         it.process.as_mut().unwrap().swapped_bytes = GIB
     });
-    finds_on_host(Advice, "swappiness", |it| it.memory.as_mut().unwrap().swap_bytes = GIB);
-    finds_on_host(Advice, "runs_as_root", |it| it.process.as_mut().unwrap().is_root = true);
-    finds_on_host(Warning, "clock_set_back", |it| {
+    expect_on_host(Advice, "swappiness", |it| it.memory.as_mut().unwrap().swap_bytes = GIB);
+    expect_on_host(Advice, "runs_as_root", |it| it.process.as_mut().unwrap().is_root = true);
+    expect_on_host(Warning, "clock_set_back", |it| {
         it.clock.journal_written_ms = Some(DAY_MS)
     });
-    finds_on_host(Warning, "clock_unsynchronized", |it| {
+    expect_on_host(Warning, "clock_unsynchronized", |it| {
         it.clock.is_synchronized = Some(false)
     });
-    finds_on_host(Advice, "clock_slow", |it| it.clock.source = Some("hpet".to_owned()));
-    finds(Warning, "clocks_differ", |it| it.brokers[2].clock_ahead = Some(-3));
+    expect_on_host(Advice, "clock_slow", |it| it.clock.source = Some("hpet".to_owned()));
+    expect_finding(Warning, "clocks_differ", |it| it.brokers[2].clock_skew_secs = Some(-3));
     for (severity, kind, sample) in [
         (Problem, "syncs_failed", "weir_sync_failures_total 1"),
         (
@@ -171,12 +171,12 @@ fn limits_memory_and_the_clock() {
             "weir_limit_reached_total{limit=\"max.connections\"} 2",
         ),
     ] {
-        finds_on_host(severity, kind, |it| it.metrics = Some(sample.to_owned()));
+        expect_on_host(severity, kind, |it| it.metrics = Some(sample.to_owned()));
     }
 }
 
 #[test]
-fn settings_at_odds() {
+fn reports_conflicting_settings() {
     for (severity, kind, name, value) in [
         (Warning, "replicas_above_brokers", "default.replication.factor", "4"),
         (Warning, "batch_above_request", "message.max.bytes", "1001"),
@@ -185,19 +185,19 @@ fn settings_at_odds() {
         (Advice, "offsets_expire_first", "log.retention.minutes", "10081"),
         (Advice, "scrub_off", "weir.scrub.bytes.per.second", "0"),
     ] {
-        finds(severity, kind, |it| set(it, name, value));
+        expect_finding(severity, kind, |it| set(it, name, value));
     }
-    finds(Problem, "min_insync_above_replicas", |it| {
+    expect_finding(Problem, "min_insync_above_replicas", |it| {
         it.topics[0].min_in_sync = Some(4)
     });
-    finds(Warning, "min_insync_is_all", |it| it.topics[0].min_in_sync = Some(3));
-    finds(Warning, "few_replicas", |it| it.topics[0].replicas = 2);
-    finds(Warning, "racks_partly", |it| it.brokers[0].rack = Some("a".to_owned()));
-    finds(Warning, "settings_differ", |it| {
+    expect_finding(Warning, "min_insync_is_all", |it| it.topics[0].min_in_sync = Some(3));
+    expect_finding(Warning, "few_replicas", |it| it.topics[0].replicas = 2);
+    expect_finding(Warning, "racks_partly", |it| it.brokers[0].rack = Some("a".to_owned()));
+    expect_finding(Warning, "settings_differ", |it| {
         _ = it.brokers[1].settings.remove("log.retention.hours")
     });
     for (severity, kind, brokers) in [(Warning, "two_brokers", 2), (Advice, "caching_alone", 1)] {
-        finds(severity, kind, |it| {
+        expect_finding(severity, kind, |it| {
             set(it, "default.replication.factor", "1");
             it.brokers.truncate(brokers);
             (it.topics[0].replicas, it.topics[0].min_in_sync) = (brokers, Some(1));
@@ -206,7 +206,7 @@ fn settings_at_odds() {
 }
 
 #[test]
-fn who_can_get_in() {
+fn reports_insecure_settings_and_expiring_certificates() {
     let map = "listener.security.protocol.map";
     for (severity, kind, name, value) in [
         (Problem, "listener_open", map, "CLIENTS:PLAINTEXT"),
@@ -223,25 +223,25 @@ fn who_can_get_in() {
         (Warning, "no_authorizer", "authorizer.class.name", ""),
         (Advice, "open_by_default", "allow.everyone.if.no.acl.found", "true"),
     ] {
-        finds(severity, kind, |it| set(it, name, value));
+        expect_finding(severity, kind, |it| set(it, name, value));
     }
-    let mut facts = sound();
+    let mut facts = healthy_facts();
     set(&mut facts, map, "CLIENTS:SSL,NODES:SSL");
     set(&mut facts, "controller.quorum.voters", "0@a:9093,1@b:9093");
     set(&mut facts, "listener.name.clients.ssl.client.auth", "required");
-    assert_eq!(judge(&facts), []);
+    assert_eq!(run_all(&facts), []);
     for (severity, day) in [(Warning, 1), (Warning, 23), (Problem, 24), (Problem, 31)] {
-        finds(severity, "certificate_ends", |it| it.now_ms = day * DAY_MS);
+        expect_finding(severity, "certificate_ends", |it| it.now_ms = day * DAY_MS);
     }
 }
 
 #[test]
-fn the_worst_comes_first_and_what_brokers_share_once() {
-    let mut facts = sound();
+fn sorts_findings_by_severity_and_merges_duplicates() {
+    let mut facts = healthy_facts();
     set(&mut facts, "weir.scrub.bytes.per.second", "0");
     facts.topics[0].replicas = 2;
     facts.hosts[0].limits.file_bytes = Some(1);
-    let found = judge(&facts);
+    let found = run_all(&facts);
     let said: Vec<_> = found.iter().map(|it| (it.kind.as_str(), it.subject.as_str())).collect();
     let all = "broker 0, broker 1, broker 2";
     assert_eq!(

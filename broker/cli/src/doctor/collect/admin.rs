@@ -1,4 +1,4 @@
-//! What the admin port of a broker on this machine says.
+//! Fetches metrics and readiness from a local broker's admin port.
 
 use std::io;
 use std::time::Duration;
@@ -11,21 +11,20 @@ use crate::doctor::facts::Host;
 use crate::http_client::{HttpClient, HttpRequest};
 use weir_config::HostPort;
 
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The most of an answer that is read.
-const MAX_BYTES: u64 = 64 << 20;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
-/// `named`: the same port by the name that a certificate would have.
-pub(super) async fn look(
+/// `advertised` is the same port under the host name that a TLS certificate would carry.
+pub(super) async fn fetch(
     address: &HostPort,
-    named: HostPort,
-    place: &ClusterArgs,
+    advertised: HostPort,
+    args: &ClusterArgs,
     host: &mut Host,
-    unseen: &mut Vec<String>,
+    skipped: &mut Vec<String>,
 ) {
     let metrics = match get(address, "/metrics").await {
         Err(problem) if problem.kind() == io::ErrorKind::PermissionDenied => {
-            get_secured(place, named, "/metrics").await.ok_or(problem)
+            get_secured(args, advertised, "/metrics").await.ok_or(problem)
         }
         metrics => metrics,
     };
@@ -34,12 +33,12 @@ pub(super) async fn look(
             host.metrics = Some(metrics);
             host.readiness = get(address, "/readyz").await.ok();
         }
-        Err(problem) => unseen.push(format!("the metrics at {address}: {problem}")),
+        Err(problem) => skipped.push(format!("the metrics at {address}: {problem}")),
     }
 }
 
-/// The listeners that the metrics name, each with the end of its certificate in milliseconds since 1970.
-pub(super) fn certificates(metrics: &str) -> impl Iterator<Item = (&str, i64)> {
+/// Extracts each listener's certificate expiry from the metrics, in ms since the epoch.
+pub(super) fn certificate_expiries(metrics: &str) -> impl Iterator<Item = (&str, i64)> {
     metrics.lines().filter_map(|line| {
         let rest = line.strip_prefix("weir_tls_certificate_expiry_timestamp_seconds{listener=\"")?;
         let (name, seconds) = rest.split_once("\"} ")?;
@@ -47,27 +46,27 @@ pub(super) fn certificates(metrics: &str) -> impl Iterator<Item = (&str, i64)> {
     })
 }
 
-/// With the TLS and the login that the cluster is asked with.
-async fn get_secured(place: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
-    let asked = HttpRequest::get(path.to_owned());
-    let answer = HttpClient::new(place).ok()?.at(address).ask(asked).await.ok()?;
-    Some(String::from_utf8_lossy(&answer.body).into_owned())
+/// Sends a GET with the cluster's TLS settings and credentials.
+async fn get_secured(args: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
+    let request = HttpRequest::get(path.to_owned());
+    let response = HttpClient::new(args).ok()?.at(address).send(request).await.ok()?;
+    Some(String::from_utf8_lossy(&response.body).into_owned())
 }
 
-/// The body of an answer. In HTTP/1.0 it comes in one piece, and ends with the connection.
+/// Returns the response body. Uses HTTP/1.0, so the body is not chunked and ends with the connection.
 async fn get(address: &HostPort, path: &str) -> io::Result<String> {
-    let asking = async {
+    let exchange = async {
         let mut stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
         let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.take(MAX_BYTES).read_to_string(&mut answer).await?;
-        io::Result::Ok(answer)
+        let mut response = String::new();
+        stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response).await?;
+        io::Result::Ok(response)
     };
-    let answer = tokio::time::timeout(PATIENCE, asking).await??;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, exchange).await??;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
     match head.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)) {
-        // `/readyz` says with 503 what it waits for.
+        // If the broker is not ready, `/readyz` returns 503 with the reasons.
         Some("200" | "503") => Ok(body.to_owned()),
         Some("400" | "401") => Err(io::Error::new(
             io::ErrorKind::PermissionDenied,

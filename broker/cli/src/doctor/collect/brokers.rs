@@ -1,4 +1,4 @@
-//! What a cluster says of itself, its brokers and its topics.
+//! Queries the cluster about its brokers and topics.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,20 +22,20 @@ use weir_config::HostPort;
 pub(super) struct ConnectedCluster {
     pub(super) cluster: Arc<Cluster>,
     pub(super) id: Option<String>,
-    /// The data directories, each on the machine of its broker.
+    /// Broker ids with the paths of their data directories.
     pub(super) dirs: Vec<(i32, PathBuf)>,
 }
 
-/// Adds what the cluster says to the facts. A broker that does not answer keeps nobody from the others.
-pub(super) async fn ask(place: &ClusterArgs, facts: &mut Facts) -> Result<ConnectedCluster, ToolError> {
-    let cluster = place.connect().await?;
+/// Adds the cluster's state to `facts`. An unreachable broker does not prevent querying the others.
+pub(super) async fn query_cluster(args: &ClusterArgs, facts: &mut Facts) -> Result<ConnectedCluster, ToolError> {
+    let cluster = args.connect().await?;
     let (info, topics, disks) = (
         cluster.describe().await?,
         cluster.topics().await?,
         cluster.disks().await?,
     );
-    facts.health = health::findings(&cluster, place).await?;
-    facts.topics = of_topics(&cluster, &topics, &mut facts.unseen).await;
+    facts.health = health::findings(&cluster, args).await?;
+    facts.topics = topic_facts(&cluster, &topics, &mut facts.skipped).await;
     for node in &info.nodes {
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         let mut broker = Broker {
@@ -46,8 +46,8 @@ pub(super) async fn ask(place: &ClusterArgs, facts: &mut Facts) -> Result<Connec
             ..Broker::default()
         };
         match disks.silent.iter().find(|(id, _)| *id == node.id) {
-            Some((id, problem)) => facts.unseen.push(format!("the settings of broker {id}: {problem}")),
-            None => ask_broker(&cluster, place, node, &mut broker, &mut facts.unseen).await,
+            Some((id, problem)) => facts.skipped.push(format!("the settings of broker {id}: {problem}")),
+            None => query_broker(&cluster, args, node, &mut broker, &mut facts.skipped).await,
         }
         facts.brokers.push(broker);
     }
@@ -62,14 +62,14 @@ pub(super) async fn ask(place: &ClusterArgs, facts: &mut Facts) -> Result<Connec
     })
 }
 
-async fn of_topics(cluster: &Cluster, topics: &[admin::Topic], unseen: &mut Vec<String>) -> Vec<Topic> {
+async fn topic_facts(cluster: &Cluster, topics: &[admin::Topic], skipped: &mut Vec<String>) -> Vec<Topic> {
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-    let least = cluster.setting_of_topics(&names, "min.insync.replicas").await;
+    let min_isr = cluster.setting_of_topics(&names, "min.insync.replicas").await;
     let caching = cluster.setting_of_topics(&names, "write.caching").await;
-    let (least, caching) = (least.unwrap_or_default(), caching.unwrap_or_default());
-    if least.len() < names.len() {
-        let count = names.len() - least.len();
-        unseen.push(format!(
+    let (min_isr, caching) = (min_isr.unwrap_or_default(), caching.unwrap_or_default());
+    if min_isr.len() < names.len() {
+        let count = names.len() - min_isr.len();
+        skipped.push(format!(
             "the settings of {count} topics: the broker did not return them"
         ));
     }
@@ -86,47 +86,48 @@ async fn of_topics(cluster: &Cluster, topics: &[admin::Topic], unseen: &mut Vec<
             .all(|it| it.replicas.len() > 2 || tie_breakers.contains_key(&(topic.name.clone(), it.index))),
         name: topic.name.clone(),
         replicas: topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0),
-        min_in_sync: least.get(&topic.name).and_then(|value| value.parse().ok()),
-        caches: caching.get(&topic.name).is_some_and(|value| value == "true"),
+        min_in_sync: min_isr.get(&topic.name).and_then(|value| value.parse().ok()),
+        write_caching: caching.get(&topic.name).is_some_and(|value| value == "true"),
         is_compressed_table: tables.get(&topic.name).is_some_and(|value| value == "true")
             && codecs.get(&topic.name).is_some_and(|codec| codec != "uncompressed"),
     };
     topics.iter().map(topic).collect()
 }
 
-async fn ask_broker(
+async fn query_broker(
     cluster: &Cluster,
-    place: &ClusterArgs,
+    args: &ClusterArgs,
     node: &Node,
     broker: &mut Broker,
-    unseen: &mut Vec<String>,
+    skipped: &mut Vec<String>,
 ) {
     let id = node.id;
     match cluster.configs(&Resource::broker(id), false).await {
         Ok(entries) => {
-            let open = entries.into_iter().filter(|entry| !entry.sensitive);
-            broker.settings = open.filter_map(|entry| Some((entry.name, entry.value?))).collect();
+            let public = entries.into_iter().filter(|entry| !entry.sensitive);
+            broker.settings = public.filter_map(|entry| Some((entry.name, entry.value?))).collect();
         }
-        Err(problem) => unseen.push(format!("the settings of broker {id}: {problem}")),
+        Err(problem) => skipped.push(format!("the settings of broker {id}: {problem}")),
     }
-    // Kafka's protocol does not tell the time.
-    if broker.text("weir.doors").contains("http") {
-        broker.clock_ahead = clock_ahead(place, &node.address).await;
+    // The Kafka protocol does not expose the broker's clock.
+    if broker.setting("weir.doors").contains("http") {
+        broker.clock_skew_secs = clock_skew(args, &node.address).await;
     }
-    if broker.clock_ahead.is_none() {
-        unseen.push(format!("the clock of broker {id}: not available over HTTP"));
+    if broker.clock_skew_secs.is_none() {
+        skipped.push(format!("the clock of broker {id}: not available over HTTP"));
     }
     for listener in broker.listeners().into_iter().filter(|it| it.protocol.has_tls()) {
-        let (address, name) = (address_of(&listener, &node.address), listener.name);
-        match certificate::ends_at(&address).await {
+        let (address, name) = (listener_address(&listener, &node.address), listener.name);
+        match certificate::fetch_expiry(&address).await {
             Ok(end) => _ = broker.certificates.insert(name, end),
-            Err(problem) => unseen.push(format!("the certificate of broker {id} at {address}: {problem}")),
+            Err(problem) => skipped.push(format!("the certificate of broker {id} at {address}: {problem}")),
         }
     }
 }
 
-/// Where clients reach a listener of the broker that they reach at `known` by another, or by the same.
-fn address_of(listener: &Listener, known: &HostPort) -> HostPort {
+/// Returns a listener's client address. A wildcard host or port 0 is filled in from `known`, the broker's address in
+/// the metadata.
+fn listener_address(listener: &Listener, known: &HostPort) -> HostPort {
     let mut address = listener.advertised.as_ref().unwrap_or(&listener.address).clone();
     if address.is_wildcard() {
         address.host.clone_from(&known.host);
@@ -137,14 +138,14 @@ fn address_of(listener: &Listener, known: &HostPort) -> HostPort {
     address
 }
 
-/// By the `Date` of an answer, which is of some moment between the question and then.
-async fn clock_ahead(place: &ClusterArgs, address: &HostPort) -> Option<i64> {
-    let asked = http_client::HttpRequest::get("/cluster".to_owned());
-    let http = HttpClient::new(place).ok()?.at(address.clone());
+/// Estimates the skew in seconds from the HTTP `Date` header. A date within the round trip counts as no skew.
+async fn clock_skew(args: &ClusterArgs, address: &HostPort) -> Option<i64> {
+    let request = http_client::HttpRequest::get("/cluster".to_owned());
+    let http = HttpClient::new(args).ok()?.at(address.clone());
     let before = Timestamp::now().as_second();
-    let answer = http.ask(asked).await.ok()?;
+    let response = http.send(request).await.ok()?;
     let after = Timestamp::now().as_second().max(before);
-    let date = jiff::fmt::rfc2822::parse(answer.headers.get(header::DATE)?.to_str().ok()?).ok()?;
-    let told = date.timestamp().as_second();
-    Some(told - told.clamp(before, after))
+    let date = jiff::fmt::rfc2822::parse(response.headers.get(header::DATE)?.to_str().ok()?).ok()?;
+    let remote = date.timestamp().as_second();
+    Some(remote - remote.clamp(before, after))
 }

@@ -1,6 +1,6 @@
-//! When the certificates end that a listener shows now, which may be older than those in its files.
+//! Reads the expiry of the certificates that a listener presents, which may be older than those on disk.
 //!
-//! Invariant: nothing is sent but the handshake. That is why any certificate is taken here, also one that has ended.
+//! Invariant: only the handshake is sent, so it is safe to accept any certificate, even an expired one.
 
 use std::io;
 use std::sync::Arc;
@@ -17,57 +17,57 @@ use tokio_rustls::TlsConnector;
 
 use weir_config::HostPort;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Accepts any certificate chain and records its expiry.
 #[derive(Debug)]
 struct ExpiryRecorder {
     algorithms: WebPkiSupportedAlgorithms,
-    ends_at: Mutex<Option<i64>>,
+    expiry_ms: Mutex<Option<i64>>,
 }
 
-/// The earliest end in the chain, in milliseconds since 1970.
-pub(super) async fn ends_at(address: &HostPort) -> io::Result<i64> {
+/// Returns the earliest expiry in the chain, in ms since the epoch.
+pub(super) async fn fetch_expiry(address: &HostPort) -> io::Result<i64> {
     let provider = Arc::new(crypto::aws_lc_rs::default_provider());
-    let reader = Arc::new(ExpiryRecorder {
+    let recorder = Arc::new(ExpiryRecorder {
         algorithms: provider.signature_verification_algorithms,
-        ends_at: Mutex::new(None),
+        expiry_ms: Mutex::new(None),
     });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(io::Error::other)?.dangerous();
     let config = builder
-        .with_custom_certificate_verifier(reader.clone())
+        .with_custom_certificate_verifier(recorder.clone())
         .with_no_client_auth();
     let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
-    let greeting = async {
+    let handshake = async {
         let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
         let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
         stream.shutdown().await
     };
-    let greeted = tokio::time::timeout(PATIENCE, greeting).await;
-    // A listener that wants a client's certificate has shown its own before it refuses.
-    if let Some(end) = *reader.ends_at.lock() {
-        return Ok(end);
+    let result = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
+    // A listener that requires a client certificate presents its own before the handshake fails.
+    if let Some(expiry) = *recorder.expiry_ms.lock() {
+        return Ok(expiry);
     }
-    greeted??;
+    result??;
     Err(io::Error::other("cannot parse the certificate"))
 }
 
 impl ServerCertVerifier for ExpiryRecorder {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let end = |der: &[u8]| {
+        let expiry = |der: &[u8]| {
             let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
             Some(certificate.validity().not_after.timestamp().saturating_mul(1000))
         };
-        let others = intermediates.iter().filter_map(|der| end(der));
-        *self.ends_at.lock() = others.chain(end(own)).min();
+        let others = intermediates.iter().filter_map(|der| expiry(der));
+        *self.expiry_ms.lock() = others.chain(expiry(end_entity)).min();
         Ok(ServerCertVerified::assertion())
     }
 

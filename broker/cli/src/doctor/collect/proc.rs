@@ -1,10 +1,10 @@
-//! The texts of `/proc`. Pure.
+//! Parsers for files in `/proc`. No I/O.
 
 use std::path::{Path, PathBuf};
 
 use crate::doctor::facts::{Limits, Mount};
 
-/// The number behind the first word of a line, as in `meminfo`; in bytes where it has a unit.
+/// Returns the number after `name` at the start of a line, as in `meminfo`. Converts kB to bytes.
 pub(super) fn number(text: &str, name: &str) -> Option<u64> {
     let mut words = text
         .lines()
@@ -14,7 +14,7 @@ pub(super) fn number(text: &str, name: &str) -> Option<u64> {
     Some(number.saturating_mul(if words.next() == Some("kB") { 1024 } else { 1 }))
 }
 
-/// The soft limits of a process's `limits`.
+/// Parses the soft limits in `/proc/PID/limits`.
 pub(super) fn limits(text: &str) -> Limits {
     let soft = |name: &str| {
         let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -27,7 +27,8 @@ pub(super) fn limits(text: &str) -> Limits {
     }
 }
 
-/// What a directory lies on, by `mountinfo`: the deepest mount above it, and of several there the last.
+/// Finds the mount that contains `dir` in `mountinfo`: the longest matching mount point, and the last entry if there
+/// are several.
 pub(super) fn mount_of(dir: &Path, mounts: &str) -> Option<Mount> {
     let mount = |line: &str| {
         let (of_mount, of_filesystem) = line.split_once(" - ")?;

@@ -9,7 +9,7 @@ use tokio_rustls::TlsAcceptor;
 use super::{certificate, host, proc};
 
 #[test]
-fn a_directory_lies_on_the_deepest_mount_and_the_last() {
+fn picks_longest_mount_point_and_last_entry() {
     let mounts = "\
 32 2 254:0 / / rw,relatime - ext4 /dev/vda rw
 33 32 8:1 / /srv/my\\040data rw,relatime shared:1 - ext4 /dev/sda1 rw
@@ -26,7 +26,7 @@ broken";
 }
 
 #[test]
-fn numbers_and_limits_are_read() {
+fn parses_proc_numbers_and_soft_limits() {
     let text = "anon_thp 9\nanon 5\nMemTotal:       2 kB\nUid:\t0\t0\t0\t0";
     let read = ["anon", "MemTotal:", "Uid:", "VmSwap:"].map(|name| proc::number(text, name));
     assert_eq!(read, [Some(5), Some(2048), Some(0), None]);
@@ -35,9 +35,9 @@ fn numbers_and_limits_are_read() {
 }
 
 #[test]
-fn only_a_process_that_has_the_lock_open_is_the_brokers() {
+fn detects_broker_process_only_while_it_holds_the_lock() {
     let dir = tempfile::tempdir().unwrap();
-    let look = || host::look(dir.path().canonicalize().unwrap(), &mut Vec::new());
+    let look = || host::inspect(dir.path().canonicalize().unwrap(), &mut Vec::new());
     let lock = DirLock::acquire(dir.path()).unwrap();
     let held = look();
     assert_eq!(held.process.unwrap().id, std::process::id());
@@ -52,7 +52,7 @@ fn only_a_process_that_has_the_lock_open_is_the_brokers() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_certificate_is_read_though_it_has_passed() {
+async fn reads_expiry_of_expired_certificate() {
     let key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::new(["elsewhere".to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
@@ -67,6 +67,6 @@ async fn the_end_of_a_certificate_is_read_though_it_has_passed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
     let serving = async { acceptor.accept(listener.accept().await?.0).await };
-    let (_, end) = tokio::join!(serving, certificate::ends_at(&address));
+    let (_, end) = tokio::join!(serving, certificate::fetch_expiry(&address));
     assert_eq!(end.unwrap(), 978_307_200_000);
 }

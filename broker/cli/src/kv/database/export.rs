@@ -1,6 +1,6 @@
 //! `weir kv export` to a database.
 //!
-//! Invariant: rows of theirs are deleted only for `--replace`, or for a deletion in the log that is followed.
+//! Invariant: database rows are deleted only by `--replace`, or by a tombstone in the log with `--follow`.
 
 use clap::Args;
 use databases::{Extent, Position, Sink, TableAddress, WriteOptions};
@@ -9,12 +9,12 @@ use model::SkipReason;
 
 use super::follow::Follower;
 use super::retry::{self, AttemptError};
-use super::{DatabaseTableArgs, GivenOptions, HEADING, tell};
+use super::{DatabaseTableArgs, GivenOptions, HEADING, print_stderr};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::kv::export::{self, TableCopy};
 use crate::kv::transfer::log::{self, Log};
-use crate::kv::transfer::{and, beside, counted};
+use crate::kv::transfer::{plural, run_blocking, with_hint};
 
 /// What an export to a database takes.
 #[derive(Debug, Args)]
@@ -33,40 +33,40 @@ pub(in crate::kv) struct ToDatabase {
 }
 
 impl ToDatabase {
-    /// The table that is meant; nothing if the place is no database.
-    pub(in crate::kv) fn theirs(
+    /// Returns the target table, or `None` if `url` is not a database URL.
+    pub(in crate::kv) fn database_table(
         &self,
         table: &str,
-        place: &str,
-        of_files: bool,
+        url: &str,
+        for_file: bool,
     ) -> Result<Option<TableAddress>, ToolError> {
-        let of_databases = self.replace || self.follow || !self.key.is_empty();
-        self.which.find(table, place, GivenOptions { of_files, of_databases })
+        let for_db = self.replace || self.follow || !self.key.is_empty();
+        self.which.resolve(table, url, GivenOptions { for_file, for_db })
     }
 
     pub(in crate::kv) async fn run(
         &self,
         cluster: &ClusterArgs,
         name: &str,
-        theirs: &TableAddress,
+        db_table: &TableAddress,
         allow_skipped: bool,
     ) -> Result<(), ToolError> {
         if self.follow {
-            return retry::until_stopped(&mut Follower::new(self, cluster, name, theirs), theirs).await;
+            return retry::until_stopped(&mut Follower::new(self, cluster, name, db_table), db_table).await;
         }
         let once = async {
-            let log = export::table(&cluster.connect().await?, name).await?;
-            let mut sink = Sink::open(theirs).await?;
+            let log = export::open_table(&cluster.connect().await?, name).await?;
+            let mut sink = Sink::open(db_table).await?;
             let before = sink.position().await?;
             if before.is_some() && !self.replace && sink.has_rows().await? == Some(true) {
-                return Err(AttemptError::wrong(
+                return Err(AttemptError::fatal(
                     "this table has offsets from an export with --follow: resume it with --follow, or reload the table with --replace",
                 ));
             }
-            let taken = take(&log, cluster).await?;
-            // Their table may have the rows that the export lacks.
+            let snapshot = read_rows(&log, cluster).await?;
+            // `--replace` with an incomplete export could delete rows that only the database has.
             export::check_complete(&log, allow_skipped || !self.replace)?;
-            self.fill(&mut sink, theirs, &log, taken, before).await?;
+            self.load(&mut sink, db_table, &log, snapshot, before).await?;
             Ok(log)
         };
         let log = once.await.map_err(|error| {
@@ -76,43 +76,44 @@ impl ToDatabase {
                 }
                 _ => "no row was written",
             };
-            and(error.ending(theirs), outcome)
+            with_hint(error.into_tool_error(db_table), outcome)
         })?;
         export::check_complete(&log, allow_skipped)
     }
 
-    /// Writes a whole table, and its position where one is kept. That from before has to be read before the rows are.
-    pub(super) async fn fill(
+    /// Writes all rows, and the log position if the table tracks one. `before`, the stored position, must have been
+    /// read before the rows.
+    pub(super) async fn load(
         &self,
         sink: &mut Sink,
-        theirs: &TableAddress,
+        db_table: &TableAddress,
         log: &Log,
         (rows, origin): (Rows, Origin),
         before: Option<Position>,
     ) -> Result<Option<Position>, AttemptError> {
         let extent = if self.replace { Extent::Whole } else { Extent::Rows };
-        let written = sink.write(rows, self.writing(&origin, extent, before)?).await?;
+        let written = sink.write(rows, self.write_options(&origin, extent, before)?).await?;
         for note in &written.notes {
-            tell(format_args!("weir: {theirs}: {note}"));
+            print_stderr(format_args!("weir: {db_table}: {note}"));
         }
         log.note_skipped([(SkipReason::InvalidValue, written.gone)]);
-        let left_out = match written.gone {
+        let skipped = match written.gone {
             0 => String::new(),
-            count => format!("; skipped {} whose value is not a JSON object", counted(count, "key")),
+            count => format!("; skipped {} whose value is not a JSON object", plural(count, "key")),
         };
         let how = match has_schemas(&log.settings) {
             true => "decoded with their schemas".to_owned(),
-            false => format!("up to offsets {}", log::shown(&origin.offsets)),
+            false => format!("up to offsets {}", log::format_offsets(&origin.offsets)),
         };
-        let rows = counted(written.rows, "row");
-        tell(format_args!(
-            "exported {rows} of {} to {theirs}, {how}{left_out}",
+        let rows = plural(written.rows, "row");
+        print_stderr(format_args!(
+            "exported {rows} of {} to {db_table}, {how}{skipped}",
             origin.table
         ));
         Ok(written.position)
     }
 
-    pub(super) fn writing(
+    pub(super) fn write_options(
         &self,
         origin: &Origin,
         extent: Extent,
@@ -130,8 +131,8 @@ impl ToDatabase {
     }
 }
 
-/// The rows of a table as it is now; values that have schemas as JSON.
-pub(super) async fn take(log: &Log, cluster: &ClusterArgs) -> Result<(Rows, Origin), ToolError> {
-    let TableCopy { spool, origin } = TableCopy::of_rows(log, cluster, &std::env::temp_dir()).await?;
-    Ok((beside(move || spool.finish()).await?, origin))
+/// Reads a table's current rows. Schema-encoded values are decoded to JSON.
+pub(super) async fn read_rows(log: &Log, cluster: &ClusterArgs) -> Result<(Rows, Origin), ToolError> {
+    let TableCopy { spool, origin } = TableCopy::read_decoded(log, cluster, &std::env::temp_dir()).await?;
+    Ok((run_blocking(move || spool.finish()).await?, origin))
 }

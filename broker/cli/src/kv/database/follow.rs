@@ -1,6 +1,8 @@
-//! `weir kv export --follow`: round after round, what a log has behind a table's position is written there with the next position.
+//! `weir kv export --follow`: each round writes the records after the stored position to the database, together with
+//! the new position.
 //!
-//! Invariant: the table is at all times the log as it was before those offsets. Nothing but its position is trusted after a failure.
+//! Invariant: the database table always reflects the log up to its stored offsets. After a failure, only that position
+//! is trusted.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -11,132 +13,131 @@ use databases::{Extent, Position, Sink, TableAddress};
 use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
-use super::export::{ToDatabase, take};
+use super::export::{ToDatabase, read_rows};
+use super::print_stderr;
 use super::retry::{AttemptError, Retryable};
-use super::tell;
 use crate::cluster_args::ClusterArgs;
 use crate::kv::export;
 use crate::kv::transfer::log::{self, Log};
-use crate::kv::transfer::{beside, now_ms};
+use crate::kv::transfer::{now_ms, run_blocking};
 
-/// Between two looks at the log's ends. What comes meanwhile shares a transaction.
-const PAUSE: Duration = Duration::from_millis(100);
-/// After so long without a record a round is made all the same: it renews the position's time, and finds a side that is gone.
-const QUIET: Duration = Duration::from_secs(30);
-/// For so long a new leader may tell an end that lies before one which was read.
-const BEHIND: Duration = Duration::from_secs(10);
-/// So many notices are remembered, in order to print each once.
+/// How often the end offsets are polled. Records that arrive in between share a transaction.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A round runs this often even without new records, to refresh the position's timestamp and detect a lost connection.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a new leader may report an end offset below one that was already read.
+const STALE_END_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limits the set of printed notes, which suppresses duplicates.
 const MAX_NOTES: usize = 10_000;
 
 pub(super) struct Follower<'f> {
     args: &'f ToDatabase,
     cluster: &'f ClusterArgs,
     name: &'f str,
-    theirs: &'f TableAddress,
-    told: BTreeSet<String>,
+    target: &'f TableAddress,
+    printed: BTreeSet<String>,
 }
 
-/// How a round ends.
-enum Round {
-    At(Position),
-    /// The log does not go on from the position, for this reason.
-    Lost(String),
+enum RoundResult {
+    Advanced(Position),
+    /// The reason why the log does not continue from the stored position.
+    CannotResume(String),
 }
 
 impl Retryable for Follower<'_> {
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError> {
-        let log = export::table(&self.cluster.connect().await?, self.name).await?;
+    async fn attempt(&mut self, progressed: &mut bool) -> Result<Infallible, AttemptError> {
+        let log = export::open_table(&self.cluster.connect().await?, self.name).await?;
         if has_schemas(&log.settings) {
-            return Err(AttemptError::wrong(format!(
+            return Err(AttemptError::fatal(format!(
                 "{} has kv.value=schema, which --follow does not support: omit --follow to export it once",
                 self.name
             )));
         }
-        let mut sink = Sink::open(self.theirs).await?;
-        let mut position = self.begin(&log, &mut sink).await?;
+        let mut sink = Sink::open(self.target).await?;
+        let mut position = self.start_position(&log, &mut sink).await?;
         loop {
-            position = match self.round(&log, &mut sink, &position).await? {
-                Round::At(position) => position,
-                Round::Lost(why) if self.args.replace => {
-                    tell(format_args!("weir: {}: {why}; reloading it", self.theirs));
-                    let taken = take(&log, self.cluster).await?;
-                    kept(
+            position = match self.export(&log, &mut sink, &position).await? {
+                RoundResult::Advanced(position) => position,
+                RoundResult::CannotResume(why) if self.args.replace => {
+                    print_stderr(format_args!("weir: {}: {why}; reloading it", self.target));
+                    let snapshot = read_rows(&log, self.cluster).await?;
+                    require_position(
                         self.args
-                            .fill(&mut sink, self.theirs, &log, taken, Some(position))
+                            .load(&mut sink, self.target, &log, snapshot, Some(position))
                             .await?,
                     )?
                 }
-                Round::Lost(why) => {
-                    return Err(AttemptError::wrong(format!(
+                RoundResult::CannotResume(why) => {
+                    return Err(AttemptError::fatal(format!(
                         "{why}\n  add --replace to empty and reload it"
                     )));
                 }
             };
-            if !std::mem::replace(has_worked, true) {
-                let offsets = log::shown(&position.offsets);
-                tell(format_args!(
+            if !std::mem::replace(progressed, true) {
+                let offsets = log::format_offsets(&position.offsets);
+                print_stderr(format_args!(
                     "{} is following {} from offsets {offsets}",
-                    self.theirs, self.name
+                    self.target, self.name
                 ));
             }
-            let end = Instant::now() + QUIET;
-            sleep(PAUSE).await;
-            while Instant::now() < end && log.offsets(OffsetSpec::Latest).await? == position.offsets {
-                sleep(PAUSE).await;
+            let deadline = Instant::now() + IDLE_INTERVAL;
+            sleep(POLL_INTERVAL).await;
+            while Instant::now() < deadline && log.offsets(OffsetSpec::Latest).await? == position.offsets {
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
 }
 
 impl<'f> Follower<'f> {
-    pub(super) fn new(args: &'f ToDatabase, cluster: &'f ClusterArgs, name: &'f str, theirs: &'f TableAddress) -> Self {
+    pub(super) fn new(args: &'f ToDatabase, cluster: &'f ClusterArgs, name: &'f str, target: &'f TableAddress) -> Self {
         Follower {
             args,
             cluster,
             name,
-            theirs,
-            told: BTreeSet::new(),
+            target,
+            printed: BTreeSet::new(),
         }
     }
 
-    /// The position to go on from. A table without one, or without rows, is filled first.
-    async fn begin(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, AttemptError> {
+    /// Returns the position to resume from. If the table has no position or no rows, loads a snapshot first.
+    async fn start_position(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, AttemptError> {
         loop {
             let (stored, has_rows) = (sink.position().await?, sink.has_rows().await?);
             match (&stored, has_rows) {
                 (Some(position), Some(true)) => return Ok(position.clone()),
                 (None, Some(true)) if !self.args.replace => {
-                    self.note(
+                    self.print_once(
                         "the table already has rows; those with other keys are kept unless you add --replace"
                             .to_owned(),
                     );
                 }
                 _ => {}
             }
-            let taken = take(log, self.cluster).await?;
-            if has_rows.is_some() || taken.0.count() > 0 {
-                return kept(self.args.fill(sink, self.theirs, log, taken, stored).await?);
+            let snapshot = read_rows(log, self.cluster).await?;
+            if has_rows.is_some() || snapshot.0.count() > 0 {
+                return require_position(self.args.load(sink, self.target, log, snapshot, stored).await?);
             }
-            self.note(format!(
+            self.print_once(format!(
                 "the table will be created when {} has a row to derive the columns from",
                 self.name
             ));
-            sleep(5 * PAUSE).await;
+            sleep(5 * POLL_INTERVAL).await;
         }
     }
 
-    async fn round(&mut self, log: &Log, sink: &mut Sink, before: &Position) -> Result<Round, AttemptError> {
-        if let Some(why) = self.obstacle(log, before).await? {
-            return Ok(Round::Lost(why));
+    async fn export(&mut self, log: &Log, sink: &mut Sink, before: &Position) -> Result<RoundResult, AttemptError> {
+        if let Some(why) = self.resume_blocker(log, before).await? {
+            return Ok(RoundResult::CannotResume(why));
         }
         let log_id = match log.next_log_id(&before.topic_id, &before.offsets).await? {
             Ok(log_id) => log_id,
-            Err(lost) => return Ok(Round::Lost(lost)),
+            Err(lost) => return Ok(RoundResult::CannotResume(lost)),
         };
         let mut spool = Spool::of_changes(&std::env::temp_dir(), now_ms())?;
         let reached = log.read_to_end(before.offsets.clone(), &mut spool).await?;
-        if log.lost_deletions(&reached, before.as_of_ms).is_some() {
-            return Ok(Round::Lost(format!(
+        if log.tombstone_warning(&reached, before.as_of_ms).is_some() {
+            return Ok(RoundResult::CannotResume(format!(
                 "the export was paused for longer than {} keeps tombstones (delete.retention.ms), and the log has been compacted since",
                 self.name
             )));
@@ -148,14 +149,16 @@ impl<'f> Follower<'f> {
             offsets: reached.offsets,
             settings: log.settings.clone(),
         };
-        let writing = self.args.writing(&origin, Extent::Changes, Some(before.clone()))?;
-        let written = sink.write(beside(move || spool.finish()).await?, writing).await?;
-        written.notes.into_iter().for_each(|note| self.note(note));
-        kept(written.position).map(Round::At)
+        let options = self
+            .args
+            .write_options(&origin, Extent::Changes, Some(before.clone()))?;
+        let written = sink.write(run_blocking(move || spool.finish()).await?, options).await?;
+        written.notes.into_iter().for_each(|note| self.print_once(note));
+        require_position(written.position).map(RoundResult::Advanced)
     }
 
-    /// Why this log cannot be read on from a position.
-    async fn obstacle(&self, log: &Log, position: &Position) -> Result<Option<String>, AttemptError> {
+    /// Returns the reason, if the log cannot be resumed from `position`.
+    async fn resume_blocker(&self, log: &Log, position: &Position) -> Result<Option<String>, AttemptError> {
         let (name, from) = (self.name, &position.offsets);
         if position.topic != name {
             return Ok(Some(format!(
@@ -168,32 +171,35 @@ impl<'f> Follower<'f> {
                 "it followed a different {name}, which was deleted or is in another cluster"
             )));
         }
-        let (begins, end) = (log.offsets(OffsetSpec::Earliest).await?, Instant::now() + BEHIND);
+        let (starts, deadline) = (
+            log.offsets(OffsetSpec::Earliest).await?,
+            Instant::now() + STALE_END_TIMEOUT,
+        );
         let is_up_to = |low: &[i64], high: &[i64]| low.iter().zip(high).all(|(low, high)| low <= high);
-        while is_up_to(&begins, from) && Instant::now() < end {
+        while is_up_to(&starts, from) && Instant::now() < deadline {
             if is_up_to(from, &log.offsets(OffsetSpec::Latest).await?) {
                 return Ok(None);
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(Some(format!(
             "it is at offsets {}, which {name} does not have",
-            log::shown(from)
+            log::format_offsets(from)
         )))
     }
 
-    fn note(&mut self, note: String) {
-        if self.told.len() >= MAX_NOTES {
-            self.told.clear();
+    fn print_once(&mut self, note: String) {
+        if self.printed.len() >= MAX_NOTES {
+            self.printed.clear();
         }
-        if !self.told.contains(&note) {
-            tell(format_args!("weir: {}: {note}", self.theirs));
-            self.told.insert(note);
+        if !self.printed.contains(&note) {
+            print_stderr(format_args!("weir: {}: {note}", self.target));
+            self.printed.insert(note);
         }
     }
 }
 
-/// A follower's writes all have a position.
-fn kept(position: Option<Position>) -> Result<Position, AttemptError> {
+/// With `--follow`, every write stores a position.
+fn require_position(position: Option<Position>) -> Result<Position, AttemptError> {
     position.ok_or(AttemptError::Database(databases::Error::Overtaken))
 }

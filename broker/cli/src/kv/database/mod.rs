@@ -1,4 +1,4 @@
-//! `weir kv export` and `import` with a SQL database in place of a file, once or until they are stopped.
+//! `weir kv export` and `import` for SQL databases, once or continuously.
 
 pub(super) mod export;
 mod follow;
@@ -14,8 +14,8 @@ use databases::{Address, TableAddress};
 
 use crate::error::ToolError;
 
-/// Has the password of a database whose address has none.
-const PASSWORD: &str = "WEIR_DATABASE_PASSWORD";
+/// Supplies the password if the database URL has none.
+const PASSWORD_VAR: &str = "WEIR_DATABASE_PASSWORD";
 const HEADING: &str = "Database";
 
 /// Selects a table in the database.
@@ -31,28 +31,28 @@ struct DatabaseTableArgs {
 
 /// Which kinds of options were given.
 struct GivenOptions {
-    of_files: bool,
-    of_databases: bool,
+    for_file: bool,
+    for_db: bool,
 }
 
 impl DatabaseTableArgs {
-    /// Nothing if the place is no database.
-    fn find(&self, table: &str, place: &str, given: GivenOptions) -> Result<Option<TableAddress>, ToolError> {
+    /// Returns `None` if `url` is not a database URL.
+    fn resolve(&self, table: &str, url: &str, given: GivenOptions) -> Result<Option<TableAddress>, ToolError> {
         let usage = |problem: &dyn Display| ToolError::Usage(problem.to_string());
-        // Whoever is told that there is no such table would be told the password.
+        // With swapped arguments, the "no such table" error would print the URL's password.
         if table.contains("://") {
             return Err(usage(&"pass the table first, then the file or database"));
         }
-        let password = std::env::var(PASSWORD).ok().filter(|it| !it.is_empty());
-        match Address::named(place, password.as_deref()).map_err(|problem| usage(&problem))? {
-            Some(_) if given.of_files => Err(usage(
+        let password = std::env::var(PASSWORD_VAR).ok().filter(|it| !it.is_empty());
+        match Address::named(url, password.as_deref()).map_err(|problem| usage(&problem))? {
+            Some(_) if given.for_file => Err(usage(
                 &"--format, --text, --decimal, --separator, --encoding and --generate-key apply only to files",
             )),
             Some(address) => {
-                let theirs = address.table(self.schema.as_deref(), self.their_table.as_deref().unwrap_or(table));
-                theirs.map(Some).map_err(|problem| usage(&problem))
+                let db_table = address.table(self.schema.as_deref(), self.their_table.as_deref().unwrap_or(table));
+                db_table.map(Some).map_err(|problem| usage(&problem))
             }
-            None if given.of_databases || self.their_table.is_some() || self.schema.is_some() => Err(usage(
+            None if given.for_db || self.their_table.is_some() || self.schema.is_some() => Err(usage(
                 &"these options apply only to a database: postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE",
             )),
             None => Ok(None),
@@ -60,7 +60,7 @@ impl DatabaseTableArgs {
     }
 }
 
-/// The work goes on, whether anybody reads of it or not.
-fn tell(line: impl Display) {
+/// Ignores errors, so that the transfer continues if stderr is closed.
+fn print_stderr(line: impl Display) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -1,6 +1,7 @@
-//! `weir kv import --follow`: poll after poll, the rows that a column says may have changed; of these, those that have are written.
+//! `weir kv import --follow`: polls for rows that the change column marks as recent, and writes those that differ.
 //!
-//! Nothing outlasts the process. It begins by comparing all rows of both sides, so a new start also finds what the last one has missed.
+//! No state is persisted. The first poll compares all rows on both sides, so a restart also catches changes that were
+//! missed.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,113 +12,113 @@ use databases::{PollRange, Source, Watermarks};
 use files::{Rows, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
-use super::export::take;
-use super::import::{Import, wanted};
+use super::export::read_rows;
+use super::import::{Import, table_settings};
+use super::print_stderr;
 use super::retry::{AttemptError, Retryable};
-use super::tell;
 use crate::kv::transfer::log::Log;
-use crate::kv::transfer::{beside, counted, memory};
+use crate::kv::transfer::{memory, plural, run_blocking};
 
 pub(super) struct Poller<'p> {
     import: &'p Import<'p>,
     column: &'p str,
-    every: Duration,
+    interval: Duration,
     overlap: Duration,
-    begun: Instant,
-    marks: Watermarks,
-    /// What the last poll has read, unless it has failed while it wrote.
-    last: Option<Rows>,
-    /// The id of the topic that the marks are for.
+    started: Instant,
+    watermarks: Watermarks,
+    /// The rows of the previous poll; `None` if writing them failed.
+    last_rows: Option<Rows>,
+    /// The id of the topic that the watermarks apply to.
     topic_id: Option<String>,
-    /// Rows that were last said to be in Weir alone.
+    /// The last count of rows that exist only in Weir.
     missing: u64,
 }
 
 impl Retryable for Poller<'_> {
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError> {
-        let (cluster, theirs) = (self.import.cluster.connect().await?, self.import.theirs);
-        let mut source = Source::open(theirs).await?;
+    async fn attempt(&mut self, progressed: &mut bool) -> Result<Infallible, AttemptError> {
+        let (cluster, db_table) = (self.import.cluster.connect().await?, self.import.db_table);
+        let mut source = Source::open(db_table).await?;
         loop {
             let written = self.poll(&cluster, &mut source).await?;
-            if !std::mem::replace(has_worked, true) {
+            if !std::mem::replace(progressed, true) {
                 let (name, column, overlap) = (self.import.name, self.column, self.overlap);
-                tell(format_args!(
-                    "imported {} into {name}, now following {theirs} by column {column:?}\n  this misses deletions, updates that do \
+                print_stderr(format_args!(
+                    "imported {} into {name}, now following {db_table} by column {column:?}\n  this misses deletions, updates that do \
                      not change that column, and transactions longer than {overlap:?} (--overlap)",
-                    counted(written, "row")
+                    plural(written, "row")
                 ));
             }
-            sleep(self.every).await;
+            sleep(self.interval).await;
         }
     }
 }
 
 impl<'p> Poller<'p> {
-    pub(super) fn new(import: &'p Import<'p>, column: &'p str, every: Duration, overlap: Duration) -> Self {
+    pub(super) fn new(import: &'p Import<'p>, column: &'p str, interval: Duration, overlap: Duration) -> Self {
         Poller {
             import,
             column,
-            every,
+            interval,
             overlap,
-            begun: Instant::now(),
-            marks: Watermarks::new(overlap),
-            last: None,
+            started: Instant::now(),
+            watermarks: Watermarks::new(overlap),
+            last_rows: None,
             topic_id: None,
             missing: 0,
         }
     }
 
-    /// Says how many rows it has written.
+    /// Polls once, and returns the number of rows written.
     async fn poll(&mut self, cluster: &Arc<Cluster>, source: &mut Source) -> Result<u64, AttemptError> {
         let import = self.import;
         let existing = Log::find(cluster, import.name).await?;
         let id = existing.as_ref().map(|log| log.topic.id.to_string());
         if self.topic_id.is_some() && self.topic_id != id {
-            return Err(AttemptError::wrong(format!(
+            return Err(AttemptError::fatal(format!(
                 "{} was deleted: restart the import to reload it",
                 import.name
             )));
         }
-        let begun = self.begun.elapsed();
-        let (reach, reading) = (self.marks.reach(begun), (import.reading)(existing.as_ref())?);
-        if has_schemas(wanted(&reading)) {
-            return Err(AttemptError::wrong(format!(
+        let started = self.started.elapsed();
+        let (range, options) = (self.watermarks.reach(started), (import.options)(existing.as_ref())?);
+        if has_schemas(table_settings(&options)) {
+            return Err(AttemptError::fatal(format!(
                 "{} has kv.value=schema, which --follow does not support: omit --follow and --changed to import once",
                 import.name
             )));
         }
-        let (mark, read) = source.poll(self.column, &reach, reading).await?;
-        let (seen, mut rows) = (self.begun.elapsed(), read.spool.finish()?);
-        let old = match (self.last.take(), &existing) {
-            (Some(last), _) if reach != PollRange::All => last,
-            (_, Some(log)) if rows.count() > 0 => take(log, import.cluster).await?.0,
+        let (mark, read) = source.poll(self.column, &range, options).await?;
+        let (seen, mut rows) = (self.started.elapsed(), read.spool.finish()?);
+        let old = match (self.last_rows.take(), &existing) {
+            (Some(last), _) if range != PollRange::All => last,
+            (_, Some(log)) if rows.count() > 0 => read_rows(log, import.cluster).await?.0,
             _ => Spool::new(&std::env::temp_dir(), 0)?.finish()?,
         };
-        let is_whole = reach == PollRange::All;
-        if is_whole {
-            import.tell_of_repeats(read.count, &rows);
+        let is_full_scan = range == PollRange::All;
+        if is_full_scan {
+            import.warn_duplicates(read.count, &rows);
         }
-        let compared = beside(move || {
+        let compared = run_blocking(move || {
             let (mut old, folder) = (old, std::env::temp_dir());
-            let missing = is_whole.then(|| databases::count_missing(&mut rows, &mut old, &folder));
+            let missing = is_full_scan.then(|| databases::count_missing(&mut rows, &mut old, &folder));
             let changed = databases::changed(&mut rows, &mut old, &folder)?;
             Ok::<_, files::Error>((rows, changed, missing.transpose()?))
         });
         let (rows, changed, missing) = compared.await?;
         if let Some(missing) = missing.filter(|missing| *missing > std::mem::replace(&mut self.missing, *missing)) {
-            let (name, rows) = (import.name, counted(missing, "row"));
-            tell(format_args!(
+            let (name, rows) = (import.name, plural(missing, "row"));
+            print_stderr(format_args!(
                 "weir: {name} keeps {rows} not present in {}",
-                import.theirs
+                import.db_table
             ));
         }
-        let topic = import.topic(cluster, existing.as_ref(), &read.settings).await?;
+        let topic = import.ensure_topic(cluster, existing.as_ref(), &read.settings).await?;
         let written = match changed.count() {
             0 => 0,
-            _ => memory::fill(import.cluster, cluster.clone(), &topic, &read.settings, changed).await?,
+            _ => memory::write_rows(import.cluster, cluster.clone(), &topic, &read.settings, changed).await?,
         };
-        self.marks.polled(begun, seen, mark);
-        (self.last, self.topic_id) = (Some(rows), Some(topic.id.to_string()));
+        self.watermarks.polled(started, seen, mark);
+        (self.last_rows, self.topic_id) = (Some(rows), Some(topic.id.to_string()));
         Ok(written)
     }
 }

@@ -5,92 +5,94 @@ use std::time::{Duration, Instant};
 
 use databases::TableAddress;
 
-use super::tell;
+use super::print_stderr;
 use crate::error::ToolError;
 use crate::signals;
 
-/// Between two attempts; it doubles while they fail.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
-/// How long the same duplicate in a unique index is retried, and how often. A swap is two writes, and a round may see only one.
+/// The backoff doubles after each failed attempt.
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// How long and how often a unique index violation is retried. Swapping two values takes two writes, and a round may
+/// see only the first.
 const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(30);
-const DUPLICATE_PAUSE: Duration = Duration::from_secs(1);
+const DUPLICATE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
-    /// Weir, or the way to it, has failed. That is always tried again.
+    /// Weir or the connection to it failed. Retried if any attempt has made progress.
     Weir(ToolError),
     Database(databases::Error),
 }
 
 /// Work that reconnects to both sides for each attempt.
 pub(super) trait Retryable {
-    /// Connects and works on. Notes when anything has succeeded.
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError>;
+    /// Connects and runs until an error. Sets `progressed` after the first success.
+    async fn attempt(&mut self, progressed: &mut bool) -> Result<Infallible, AttemptError>;
 }
 
-/// A failure before anything has worked ends it, for then something was said wrongly. So does one that cannot pass.
-pub(super) async fn until_stopped(work: &mut impl Retryable, theirs: &TableAddress) -> Result<(), ToolError> {
+/// Retries transient errors. A failure before any progress is fatal, because it points to a wrong argument.
+pub(super) async fn until_stopped(work: &mut impl Retryable, db_table: &TableAddress) -> Result<(), ToolError> {
     let attempts = async {
-        let (mut has_ever_worked, mut pause, mut told) = (false, FIRST_PAUSE, String::new());
-        let mut first_told = Instant::now();
+        let (mut ever_progressed, mut backoff, mut last_error) = (false, MIN_BACKOFF, String::new());
+        let mut error_since = Instant::now();
         loop {
-            let mut has_worked = false;
-            let Err(error) = work.attempt(&mut has_worked).await;
+            let mut progressed = false;
+            let Err(error) = work.attempt(&mut progressed).await;
             let is_overtaken = matches!(error, AttemptError::Database(databases::Error::Overtaken));
-            has_ever_worked |= has_worked || is_overtaken;
-            // Two followers overtake each other again and again: that is told once, and the pause grows until one mostly waits.
-            if has_worked && !is_overtaken {
-                pause = FIRST_PAUSE;
-                told.clear();
+            ever_progressed |= progressed || is_overtaken;
+            // Two exports to the same table keep overtaking each other. Report that once, and let the backoff grow
+            // until one mostly waits.
+            if progressed && !is_overtaken {
+                backoff = MIN_BACKOFF;
+                last_error.clear();
             }
             let problem = match error {
                 AttemptError::Database(problem) if problem.is_duplicate() => {
                     let seconds = DUPLICATE_TIMEOUT.as_secs();
                     let waiting =
-                        format!("{theirs}: {problem}\n  waiting up to {seconds} s for a write that resolves it");
-                    if waiting == told && first_told.elapsed() >= DUPLICATE_TIMEOUT {
-                        return AttemptError::Database(problem).ending(theirs);
+                        format!("{db_table}: {problem}\n  waiting up to {seconds} s for a write that resolves it");
+                    if waiting == last_error && error_since.elapsed() >= DUPLICATE_TIMEOUT {
+                        return AttemptError::Database(problem).into_tool_error(db_table);
                     }
-                    pause = pause.min(DUPLICATE_PAUSE);
+                    backoff = backoff.min(DUPLICATE_BACKOFF);
                     waiting
                 }
                 AttemptError::Database(problem @ databases::Error::Overtaken) => {
-                    format!("{theirs}: {problem}; resuming from its position")
+                    format!("{db_table}: {problem}; resuming from its position")
                 }
-                AttemptError::Database(databases::Error::Away(problem)) if has_ever_worked => {
-                    format!("{theirs}: {problem}\n  retrying")
+                AttemptError::Database(databases::Error::Away(problem)) if ever_progressed => {
+                    format!("{db_table}: {problem}\n  retrying")
                 }
-                AttemptError::Weir(ToolError::Failed(problem)) if has_ever_worked => {
+                AttemptError::Weir(ToolError::Failed(problem)) if ever_progressed => {
                     format!("{problem}\n  retrying")
                 }
-                other => return other.ending(theirs),
+                other => return other.into_tool_error(db_table),
             };
-            if problem != told {
-                tell(format_args!("weir: {problem}"));
-                (told, first_told) = (problem, Instant::now());
+            if problem != last_error {
+                print_stderr(format_args!("weir: {problem}"));
+                (last_error, error_since) = (problem, Instant::now());
             }
-            tokio::time::sleep(pause).await;
-            pause = LONGEST_PAUSE.min(2 * pause);
+            tokio::time::sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(2 * backoff);
         }
     };
     tokio::select! {
         biased;
-        () = signals::stopped() => Ok(()),
+        () = signals::shutdown_signal() => Ok(()),
         problem = attempts => Err(problem),
     }
 }
 
 impl AttemptError {
-    /// One that does not pass.
-    pub(super) fn wrong(problem: impl Into<String>) -> Self {
+    /// An error that is not retried.
+    pub(super) fn fatal(problem: impl Into<String>) -> Self {
         AttemptError::Database(databases::Error::Wrong(problem.into()))
     }
 
-    pub(super) fn ending(self, theirs: &TableAddress) -> ToolError {
+    pub(super) fn into_tool_error(self, db_table: &TableAddress) -> ToolError {
         match self {
             AttemptError::Weir(problem) => problem,
-            AttemptError::Database(problem) => ToolError::Failed(format!("{theirs}: {problem}")),
+            AttemptError::Database(problem) => ToolError::Failed(format!("{db_table}: {problem}")),
         }
     }
 }

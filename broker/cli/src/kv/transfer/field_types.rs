@@ -1,4 +1,4 @@
-//! Finds the types that a table's rows have, for an import into that table.
+//! Samples the field types of an existing table, for an import into it.
 
 use files::FieldTypes;
 use serde::Deserialize;
@@ -20,8 +20,8 @@ struct Line<'l> {
 
 /// Scans the table until it has a sample and a value of each column. A column that no row has costs a scan of the whole table.
 pub(in crate::kv) async fn scan(http: &HttpClient, table: &str, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
-    let asked = HttpRequest::get(format!("{}?all&scan", http_client::table(table)));
-    let mut lines = http.listen(asked).await?;
+    let request = HttpRequest::get(format!("{}?all&scan", http_client::table_path(table)));
+    let mut lines = http.stream(request).await?;
     let (mut types, mut rows) = (FieldTypes::wanting(columns), 0);
     while (rows < SAMPLE_ROWS || !types.is_complete())
         && let Some(text) = lines.next_line().await?

@@ -11,15 +11,15 @@ use objects::object_store::path::Path;
 use objects::object_store::{self, ObjectStoreExt};
 use tokio::runtime::Handle;
 
-use super::{beside, cannot, counted, source};
+use super::{file_error, plural, run_blocking, source};
 use crate::error::ToolError;
 
-/// Folders that mark a table format whose log says which files are current. Reading all files would bring back deleted rows.
+/// Folders that mark a table format with a transaction log. Reading all of its files would resurrect deleted rows.
 const TABLE_LOGS: [(&str, &str); 2] = [("_delta_log", "Delta Lake"), (".hoodie", "Hudi")];
 
 /// A folder with at least one data file.
 pub(in crate::kv) struct Folder {
-    place: Location,
+    location: Location,
     /// Relative paths, sorted.
     paths: Vec<String>,
     ignored: Vec<String>,
@@ -29,16 +29,16 @@ pub(in crate::kv) struct Folder {
 type Listing = BTreeMap<String, u64>;
 
 impl Folder {
-    /// `None` if the place is not a folder.
-    pub(in crate::kv) async fn list(place: &Location) -> Result<Option<Self>, ToolError> {
+    /// Returns `None` if the location is not a folder.
+    pub(in crate::kv) async fn list(location: &Location) -> Result<Option<Self>, ToolError> {
         let mut listing = Listing::new();
-        match &place.local {
+        match &location.local {
             Some(root) if root.is_dir() => list_directory(root, "", &mut listing)?,
             Some(_) => return Ok(None),
             None => {
-                listing = list_objects(place)
+                listing = list_objects(location)
                     .await
-                    .map_err(|problem| cannot("read", place, objects::describe(&problem)))?;
+                    .map_err(|problem| file_error("read", location, objects::describe(&problem)))?;
                 if listing.is_empty() {
                     return Ok(None);
                 }
@@ -49,26 +49,31 @@ impl Folder {
             let problem = format!(
                 "{log} marks a {format} table, whose files include deleted rows; write its rows as plain Parquet first"
             );
-            return Err(cannot("import", place, problem));
+            return Err(file_error("import", location, problem));
         }
-        // Empty objects stand for folders in S3. An empty Parquet file is truncated, and is reported when it is read.
+        // In S3, empty objects are folder markers. An empty Parquet file is a truncated file, and is reported when it
+        // is read.
         let is_data = |path: &str| {
             !path.split('/').any(is_ignored) && (listing[path] > 0 || Format::of_name(path) == Some(Format::Parquet))
         };
         let (paths, ignored): (Vec<_>, Vec<_>) = listing.keys().cloned().partition(|path| is_data(path));
         if paths.is_empty() {
-            return Err(cannot("import", place, "the folder has no Parquet files"));
+            return Err(file_error("import", location, "the folder has no Parquet files"));
         }
-        let place = place.clone();
-        Ok(Some(Folder { place, paths, ignored }))
+        let location = location.clone();
+        Ok(Some(Folder {
+            location,
+            paths,
+            ignored,
+        }))
     }
 
     /// Reads and checks all files. Objects are downloaded one at a time.
-    pub(in crate::kv) async fn read(self, import: FileImport, in_table: FieldTypes) -> files::Result<Read> {
+    pub(in crate::kv) async fn read(self, import: FileImport, types: FieldTypes) -> files::Result<Read> {
         let runtime = Handle::current();
-        beside(move || {
-            let mut read = import.read_folder(&self.paths, |path| runtime.block_on(self.open(path)), in_table)?;
-            let mut note = format!("read {}", counted(self.paths.len() as u64, "file"));
+        run_blocking(move || {
+            let mut read = import.read_folder(&self.paths, |path| runtime.block_on(self.open(path)), types)?;
+            let mut note = format!("read {}", plural(self.paths.len() as u64, "file"));
             if !self.ignored.is_empty() {
                 let mut names: Vec<_> = self.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
                 names.dedup();
@@ -81,11 +86,13 @@ impl Folder {
     }
 
     async fn open(&self, path: &str) -> files::Result<File> {
-        if let Some(root) = &self.place.local {
+        if let Some(root) = &self.location.local {
             return Ok(File::open(root.join(path))?);
         }
-        let path = Path::parse(format!("{}/{path}", self.place.path)).map_err(io::Error::other)?;
-        source::download(&self.place, &path).await.map_err(files::Error::File)
+        let path = Path::parse(format!("{}/{path}", self.location.path)).map_err(io::Error::other)?;
+        source::download(&self.location, &path)
+            .await
+            .map_err(files::Error::File)
     }
 }
 
@@ -96,9 +103,9 @@ fn is_ignored(name: &str) -> bool {
 
 /// Follows symbolic links. A cycle ends with the system's error for too many links.
 fn list_directory(directory: &std::path::Path, prefix: &str, listing: &mut Listing) -> Result<(), ToolError> {
-    let unlisted = |problem: io::Error| cannot("read", directory.display(), problem);
-    for entry in fs::read_dir(directory).map_err(unlisted)? {
-        let entry = entry.map_err(unlisted)?;
+    let read_error = |problem: io::Error| file_error("read", directory.display(), problem);
+    for entry in fs::read_dir(directory).map_err(read_error)? {
+        let entry = entry.map_err(read_error)?;
         let (path, name) = (entry.path(), entry.file_name());
         let relative = format!("{prefix}{}", name.to_string_lossy());
         if is_ignored(&name.to_string_lossy()) {
@@ -106,30 +113,31 @@ fn list_directory(directory: &std::path::Path, prefix: &str, listing: &mut Listi
             continue;
         }
         if name.to_str().is_none() {
-            return Err(cannot("read", path.display(), "its name is not UTF-8"));
+            return Err(file_error("read", path.display(), "its name is not UTF-8"));
         }
-        let metadata = fs::metadata(&path).map_err(|problem| cannot("read", path.display(), problem))?;
+        let metadata = fs::metadata(&path).map_err(|problem| file_error("read", path.display(), problem))?;
         match metadata.is_dir() {
             true => list_directory(&path, &format!("{relative}/"), listing)?,
             false if metadata.is_file() => _ = listing.insert(relative, metadata.len()),
-            false => return Err(cannot("read", path.display(), "it is not a regular file")),
+            false => return Err(file_error("read", path.display(), "it is not a regular file")),
         }
     }
     Ok(())
 }
 
-/// Empty if the place is an object itself, so importing one needs no permission to list the bucket.
-async fn list_objects(place: &Location) -> object_store::Result<Listing> {
+/// Returns an empty listing if the location is a single object, so importing one needs no permission to list the
+/// bucket.
+async fn list_objects(location: &Location) -> object_store::Result<Listing> {
     let mut listing = Listing::new();
-    if !place.path.as_ref().is_empty() && !place.to_string().ends_with('/') {
-        match place.store.head(&place.path).await {
+    if !location.path.as_ref().is_empty() && !location.to_string().ends_with('/') {
+        match location.store.head(&location.path).await {
             Err(object_store::Error::NotFound { .. }) => {}
             object => return object.map(|_| listing),
         }
     }
-    let mut objects = place.store.list(Some(&place.path));
+    let mut objects = location.store.list(Some(&location.path));
     while let Some(object) = objects.try_next().await? {
-        let relative = object.location.as_ref().strip_prefix(place.path.as_ref());
+        let relative = object.location.as_ref().strip_prefix(location.path.as_ref());
         let relative = relative.unwrap_or_default().trim_start_matches('/');
         listing.extend((!relative.is_empty()).then(|| (relative.to_owned(), object.size)));
     }

@@ -1,4 +1,4 @@
-//! A table's log, read as a consumer of committed records reads it.
+//! Reads a table's log with `read_committed` isolation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,42 +12,41 @@ use parking_lot::Mutex;
 use storage::record_batch::Record;
 
 use super::skipped::Skipped;
-use super::{counted, now_ms};
+use super::{now_ms, plural};
 use crate::error::ToolError;
 use crate::progress::Progress;
 
-/// The header that says when a row ends.
-pub(super) const EXPIRES: &str = "expires";
-/// So often reading goes on with what was written meanwhile; then the cleaner is taken to be faster.
+/// The record header that holds a row's expiry time.
+pub(super) const EXPIRES_HEADER: &str = "expires";
+/// If this many catch-up rounds all have gaps, compaction is assumed to outpace the reader.
 const MAX_ROUNDS: usize = 20;
 
 /// The topic of a table.
 pub(in crate::kv) struct Log {
     pub(super) cluster: Arc<Cluster>,
     pub(in crate::kv) topic: Topic,
-    /// What is set on it, and what its rows need of the brokers' settings.
+    /// The topic's own settings, and the broker defaults that affect its rows.
     pub(in crate::kv) settings: Settings,
     /// False only for a topic that [`Log::find_topic`] has returned.
     pub(in crate::kv) is_table: bool,
     pub(in crate::kv) is_view: bool,
-    /// For how long a deletion stays in it.
-    deletions_ms: i64,
-    /// What all reads so far have left out.
+    delete_retention_ms: i64,
+    /// Keys skipped by all reads so far.
     skipped: Mutex<Skipped>,
 }
 
 /// How far a log was read.
 pub(in crate::kv) struct ReadProgress {
-    /// For each partition the first offset that was not, and when they were asked for.
+    /// The next offset to read in each partition, and the time at which these offsets were fetched.
     pub(in crate::kv) offsets: Vec<i64>,
     pub(in crate::kv) taken_ms: i64,
     pub(in crate::kv) records: u64,
-    /// Whether any record had left the log.
+    /// Whether any record in the range had been removed from the log.
     pub(in crate::kv) has_gaps: bool,
 }
 
 impl Log {
-    /// That of a table; nothing if there is no such topic.
+    /// Looks up a table. Returns `None` if the topic does not exist, and fails if it is not a table.
     pub(in crate::kv) async fn find(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
         match Log::find_topic(cluster, name).await? {
             Some(log) if !log.is_table => Err(ToolError::Failed(format!(
@@ -59,7 +58,7 @@ impl Log {
         }
     }
 
-    /// The same for any topic, table or not.
+    /// Looks up any topic, table or not.
     pub(in crate::kv) async fn find_topic(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
         let topic = match cluster.topic(name).await {
             Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(None),
@@ -68,7 +67,7 @@ impl Log {
         let resource = Resource::topic(name);
         let entries = cluster.configs(&resource, false).await;
         let needed = "the table's key and value types are topic settings, and reading them requires the DescribeConfigs permission";
-        let entries = entries.map_err(|problem| super::and(problem.into(), needed))?;
+        let entries = entries.map_err(|problem| super::with_hint(problem.into(), needed))?;
         let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
         let kept = entries.iter().filter(|entry| match entry.source {
             // A view is exported as a plain table.
@@ -84,19 +83,20 @@ impl Log {
                 .collect(),
             is_table: value("kv.enable") == Some("true"),
             is_view: value(weir_view::SETTING).is_some_and(|it| !it.is_empty()),
-            deletions_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
+            delete_retention_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
             skipped: Mutex::default(),
         }))
     }
 
-    /// The id to save with offsets that are read from now on, or else which records below these offsets the log has lost.
+    /// Returns the log id to store with the next offsets. The inner `Err` describes records below `offsets` that the
+    /// log has lost.
     pub(in crate::kv) async fn next_log_id(
         &self,
         log_id: &str,
         offsets: &[i64],
     ) -> Result<Result<String, String>, ToolError> {
         let topic = self.cluster.topic(&self.topic.name).await?;
-        // A topic that was created again is noticed after reading. Without a leader a partition has no epoch.
+        // A recreated topic is detected after reading. A partition without a leader has no epoch.
         let is_usable = topic.has_log_id(log_id) && topic.partitions.iter().all(|it| it.leader_epoch.is_some());
         Ok(match self.cluster.lost_records(&topic, log_id, offsets).await? {
             Some(lost) => Err(lost),
@@ -105,29 +105,29 @@ impl Log {
         })
     }
 
-    /// An offset of each partition; its end where it has no such.
+    /// Resolves `spec` in each partition, falling back to the end offset.
     pub(in crate::kv) async fn offsets(&self, spec: OffsetSpec) -> Result<Vec<i64>, ToolError> {
-        let ask = async |spec: OffsetSpec| {
+        let list = async |spec: OffsetSpec| {
             let partitions = self.topic.partitions.iter();
-            let asked: Vec<_> = partitions
+            let specs: Vec<_> = partitions
                 .map(|it| ((self.topic.name.clone(), it.index), spec))
                 .collect();
-            self.cluster.offsets(&asked, true).await
+            self.cluster.offsets(&specs, true).await
         };
-        let found = ask(spec).await?;
+        let found = list(spec).await?;
         if found.values().all(Option::is_some) {
             return Ok(found.into_values().flatten().collect());
         }
-        // What is written between the two questions is looked at again.
-        let (ends, found) = (ask(OffsetSpec::Latest).await?, ask(spec).await?);
+        // Resolve `spec` again after fetching the end offsets, so that a record written in between is considered.
+        let (ends, found) = (list(OffsetSpec::Latest).await?, list(spec).await?);
         let offsets = found.into_values().zip(ends.into_values());
         Ok(offsets.map(|(found, end)| found.or(end).unwrap_or(0)).collect())
     }
 
     /// Reads from these offsets to the end.
     ///
-    /// The cleaner may take a record away before it is read, for a newer one that lies behind the end which was asked for: its row would
-    /// be missing. So after a round with gaps, reading goes on to the end that the log has by then. Only a round without any is the last.
+    /// Compaction can remove an unread record in favor of a newer one past the requested end, which would lose the row.
+    /// So after a round with gaps, reading continues to the new end, until a round has no gaps.
     pub(in crate::kv) async fn read_to_end(
         &self,
         from: Vec<i64>,
@@ -139,13 +139,13 @@ impl Log {
         }
         for _ in 0..MAX_ROUNDS {
             let more = self.read(reached.offsets, OffsetSpec::Latest, spool).await?;
-            let is_whole = !more.has_gaps;
+            let is_complete = !more.has_gaps;
             reached = ReadProgress {
                 records: reached.records + more.records,
                 has_gaps: true,
                 ..more
             };
-            if is_whole {
+            if is_complete {
                 return Ok(reached);
             }
         }
@@ -156,7 +156,7 @@ impl Log {
         )))
     }
 
-    /// Reads from these offsets to those.
+    /// Reads the records between `from` and `to` into `spool`.
     pub(in crate::kv) async fn read(
         &self,
         from: Vec<i64>,
@@ -173,17 +173,17 @@ impl Log {
             .map(|((next, end), index)| ((name.clone(), index), Position { next, end: Some(end) }));
         let mut consumer = Consumer::start(self.cluster.clone(), positions.collect(), FetchOptions::default());
         let layout = Layout::of(&self.settings, self.topic.partitions.len() as i32)?;
-        let progress = Progress::records(Some(expected), expected >= super::MANY);
-        let (mut records, mut bytes, mut room) = (0, 0, Vec::new());
+        let progress = Progress::records(Some(expected), expected >= super::PROGRESS_THRESHOLD);
+        let (mut records, mut bytes, mut key_buf) = (0, 0, Vec::new());
         while let Some(chunk) = consumer.next().await? {
             for (record, _) in &chunk.decoded.records {
                 let key = record.key.as_deref();
                 match (
-                    key.and_then(|key| layout.shown(chunk.partition.1, key, &mut room)),
+                    key.and_then(|key| layout.shown(chunk.partition.1, key, &mut key_buf)),
                     &record.value,
                 ) {
                     (Some(key), Some(value)) => {
-                        let expires = end_of(record);
+                        let expires = expiry_of(record);
                         spool.put(Row { key, value, expires })?;
                         bytes += value.len() as u64;
                     }
@@ -193,7 +193,7 @@ impl Log {
                             true => SkipReason::WrongPartition,
                             false => SkipReason::InvalidKey,
                         };
-                        self.skipped.lock().note(chunk.partition.1, record, reason);
+                        self.skipped.lock().add(chunk.partition.1, record, reason);
                     }
                 }
             }
@@ -212,7 +212,7 @@ impl Log {
         })
     }
 
-    /// Fails if the topic is no longer the one that was found.
+    /// Fails if the topic was recreated since it was looked up.
     pub(super) async fn check_same_topic(&self) -> Result<(), ToolError> {
         let name = &self.topic.name;
         match self.cluster.topic(name).await?.id == self.topic.id {
@@ -223,7 +223,7 @@ impl Log {
         }
     }
 
-    /// Notes keys that were left out after reading, or by the broker.
+    /// Records keys that were skipped by the broker or while writing the export.
     pub(in crate::kv) fn note_skipped(&self, counts: impl IntoIterator<Item = (SkipReason, u64)>) {
         let partitioner = self.settings.get("kv.partitioner").and_then(|name| name.parse().ok());
         let mut skipped = self.skipped.lock();
@@ -240,13 +240,13 @@ impl Log {
         counts
     }
 
-    /// Why an export of what was read is incomplete.
+    /// Returns an error message if skipped keys make the export incomplete.
     pub(in crate::kv) fn incomplete(&self) -> Option<String> {
         let counts = self.missing();
         (!counts.is_empty()).then(|| {
             let reasons = counts
                 .iter()
-                .map(|(reason, keys)| format!("{} ({})", counted(*keys, "key"), reason.problem()));
+                .map(|(reason, keys)| format!("{} ({})", plural(*keys, "key"), reason.problem()));
             format!(
                 "the export of {} is incomplete: it is missing {}; to accept that, add --allow-skipped",
                 self.topic.name,
@@ -255,32 +255,32 @@ impl Log {
         })
     }
 
-    /// What to tell if deletions may have left the log that were written after this time.
-    pub(in crate::kv) fn lost_deletions(&self, reached: &ReadProgress, since_ms: i64) -> Option<String> {
+    /// Returns a warning if tombstones written after `since_ms` may have been compacted away.
+    pub(in crate::kv) fn tombstone_warning(&self, reached: &ReadProgress, since_ms: i64) -> Option<String> {
         let age_ms = now_ms().saturating_sub(since_ms);
-        (reached.has_gaps && age_ms >= self.deletions_ms).then(|| {
+        (reached.has_gaps && age_ms >= self.delete_retention_ms).then(|| {
             format!(
                 "the log of {} no longer has all records of the last {age_ms} ms, and keeps tombstones for only {} ms \
                  (delete.retention.ms): ROWS DELETED IN THAT TIME MAY REAPPEAR",
-                self.topic.name, self.deletions_ms
+                self.topic.name, self.delete_retention_ms
             )
         })
     }
 }
 
-fn end_of(record: &Record) -> Option<i64> {
-    let header = record.headers.iter().rfind(|header| header.key == EXPIRES)?;
+fn expiry_of(record: &Record) -> Option<i64> {
+    let header = record.headers.iter().rfind(|header| header.key == EXPIRES_HEADER)?;
     expiry_of_header(header.value.as_deref()?)
 }
 
-/// Offsets as revisions are written: `0:41 1:7`.
-pub(in crate::kv) fn shown(offsets: &[i64]) -> String {
-    const MAX: usize = 8;
+/// Formats offsets like revisions: `0:41 1:7`.
+pub(in crate::kv) fn format_offsets(offsets: &[i64]) -> String {
+    const MAX_SHOWN: usize = 8;
     let shown = offsets
         .iter()
-        .take(MAX)
+        .take(MAX_SHOWN)
         .enumerate()
         .map(|(partition, offset)| format!("{partition}:{offset}"));
-    let more = (offsets.len() > MAX).then(|| "…".to_owned());
+    let more = (offsets.len() > MAX_SHOWN).then(|| "…".to_owned());
     shown.chain(more).collect::<Vec<_>>().join(" ")
 }

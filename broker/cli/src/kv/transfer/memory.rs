@@ -12,12 +12,12 @@ use files::{Rows, Settings};
 use futures_util::future::join_all;
 use serde::Deserialize;
 
-use super::{and, counted, table_writer};
+use super::{plural, table_writer, with_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{self, HttpClient, HttpRequest};
 
-const SETTING: &str = "weir.tables.memory.bytes";
+const LIMIT_SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
 const ROW_BYTES: u64 = 50;
 /// A broker admits a whole batch, and reopens tables, only up to an eighth above the limit. A tiny row takes
@@ -33,20 +33,20 @@ struct Stats {
     memory: u64,
 }
 
-/// Refuses rows that cannot fit even if no other table uses memory. Returns the limit, if it is known.
+/// Rejects rows that cannot fit even if no other table uses memory. Returns the limit, if it is known.
 pub(in crate::kv) async fn check(cluster: &Cluster, rows: u64, partitions: usize) -> Result<Option<u64>, ToolError> {
     let needed = rows.saturating_mul(ROW_BYTES);
     match limit(cluster, partitions).await {
         Some(limit) if needed > limit => Err(ToolError::Failed(format!(
-            "the keys of {} need at least {needed} bytes of memory, but {SETTING} allows {limit}\n  {ADVICE}\n  no row was written",
-            counted(rows, "row")
+            "the keys of {} need at least {needed} bytes of memory, but {LIMIT_SETTING} allows {limit}\n  {ADVICE}\n  no row was written",
+            plural(rows, "row")
         ))),
         limit => Ok(limit),
     }
 }
 
-/// Writes rows as [`table_writer::fill`] does, and fails if the table does not fit in memory.
-pub(in crate::kv) async fn fill(
+/// Writes rows with [`table_writer::write_rows`], and fails if the table does not fit in memory.
+pub(in crate::kv) async fn write_rows(
     args: &ClusterArgs,
     cluster: Arc<Cluster>,
     topic: &Topic,
@@ -55,29 +55,29 @@ pub(in crate::kv) async fn fill(
 ) -> Result<u64, ToolError> {
     let (http, name) = (HttpClient::new(args)?, &topic.name);
     let limit = check(&cluster, rows.count(), topic.partitions.len()).await?;
-    let before = used(&http, name).await;
+    let before = memory_used(&http, name).await;
     if let Err(problem) = &before
-        && is_full(problem)
+        && is_memory_error(problem)
     {
-        return before.map_err(|problem| and(problem, "no row was written"));
+        return before.map_err(|problem| with_hint(problem, "no row was written"));
     }
     let batches = BATCHES_PER_LIMIT * topic.partitions.len().max(1) as u64;
     let max_batch_bytes = limit.map_or(usize::MAX, |limit| (limit / batches).max(1) as usize);
-    let written = table_writer::fill(cluster, topic, settings, rows, max_batch_bytes).await;
+    let written = table_writer::write_rows(cluster, topic, settings, rows, max_batch_bytes).await;
     let written = written.map_err(|problem| {
-        if is_full(&problem) {
-            and(problem, ADVICE)
+        if is_memory_error(&problem) {
+            with_hint(problem, ADVICE)
         } else {
             problem
         }
     })?;
     let all_written = format!("all rows were written to the topic, but the table does not fit: {ADVICE}");
-    match (used(&http, name).await, limit) {
+    match (memory_used(&http, name).await, limit) {
         // The broker admits whole batches, so the last one can exceed the limit.
         (Ok(after), Some(limit)) if after > limit && after > before.unwrap_or(0) => Err(ToolError::Failed(format!(
-            "{name} uses {after} bytes of memory, but {SETTING} allows {limit}, so it may not open after a restart\n  {all_written}"
+            "{name} uses {after} bytes of memory, but {LIMIT_SETTING} allows {limit}, so it may not open after a restart\n  {all_written}"
         ))),
-        (Err(problem), _) if is_full(&problem) => Err(and(problem, all_written)),
+        (Err(problem), _) if is_memory_error(&problem) => Err(with_hint(problem, all_written)),
         // Writing needs neither the Read permission nor HTTP. An import that polls warns only once.
         (Err(ToolError::Failed(problem)), _) => {
             static WARNING: Once = Once::new();
@@ -88,13 +88,14 @@ pub(in crate::kv) async fn fill(
     }
 }
 
-/// The most memory that a table with this many partitions can get. `None` if a broker uses the default, or does not show its settings.
+/// The maximum memory for a table with this many partitions. `None` if a broker uses the default, or does not report
+/// its settings.
 async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
     let of_broker = async |id: i32| {
         let entries = cluster.configs(&Resource::broker(id), false).await.ok()?;
         entries
             .into_iter()
-            .find(|entry| entry.name == SETTING)?
+            .find(|entry| entry.name == LIMIT_SETTING)?
             .value?
             .parse::<u64>()
             .ok()
@@ -107,16 +108,16 @@ async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
     limits.into_iter().rev().take(partitions).reduce(u64::saturating_add)
 }
 
-/// Opens the table, and returns the memory that it takes.
-async fn used(http: &HttpClient, name: &str) -> Result<u64, ToolError> {
-    let asked = HttpRequest::get(format!("{}?stats", http_client::table(name)));
-    let stats = serde_json::from_slice::<Stats>(&http.ask(asked).await?.body);
+/// Opens the table, and returns its memory usage.
+async fn memory_used(http: &HttpClient, name: &str) -> Result<u64, ToolError> {
+    let request = HttpRequest::get(format!("{}?stats", http_client::table_path(name)));
+    let stats = serde_json::from_slice::<Stats>(&http.send(request).await?.body);
     let stats =
         stats.map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
     Ok(stats.memory)
 }
 
 /// The error codes for this condition are shared with others, so only the message identifies it.
-fn is_full(problem: &ToolError) -> bool {
-    matches!(problem, ToolError::Failed(message) if message.contains(SETTING))
+fn is_memory_error(problem: &ToolError) -> bool {
+    matches!(problem, ToolError::Failed(message) if message.contains(LIMIT_SETTING))
 }

@@ -1,6 +1,7 @@
 //! Shared by export, import, snapshot and restore: copies a [`log`] to a [`target`], or a [`source`] to a [`table_writer`].
 //!
-//! They go by Kafka's protocol. A log has offsets that say which moment was read, and a broker sends it without looking at it.
+//! Transfers use the Kafka protocol: offsets identify the point in time that was read, and the broker sends the log
+//! without decoding it.
 
 pub(super) mod field_types;
 pub(super) mod folder;
@@ -21,17 +22,17 @@ use files::Format;
 use objects::Location;
 
 use crate::error::ToolError;
-pub(super) use crate::output::counted;
+pub(super) use crate::output::plural;
 pub(super) use crate::time::now_ms;
 
-/// The name of standard input or output.
-pub(super) const STANDARD: &str = "-";
-/// From so many records on, a terminal shows how far they are.
-pub(super) const MANY: u64 = 100_000;
+/// The file name that means standard input or output.
+pub(super) const STDIO_NAME: &str = "-";
+/// Smaller transfers show no progress bar.
+pub(super) const PROGRESS_THRESHOLD: u64 = 100_000;
 
 /// The warning for a file that lacks keys of the table it was exported from.
-pub(super) fn incomplete(file: impl std::fmt::Display, missing: u64) -> Option<String> {
-    let keys = counted(missing, "key");
+pub(super) fn incomplete_warning(file: impl std::fmt::Display, missing: u64) -> Option<String> {
+    let keys = plural(missing, "key");
     (missing > 0)
         .then(|| format!("{file} is incomplete: it is missing {keys} that the table skipped when the file was written"))
 }
@@ -64,25 +65,24 @@ impl From<files::Error> for ToolError {
     }
 }
 
-pub(super) fn place(name: &str) -> Result<Location, ToolError> {
+pub(super) fn parse_location(name: &str) -> Result<Location, ToolError> {
     Location::named_reporting(name, crate::confirm::warn).map_err(|problem| ToolError::Usage(problem.to_string()))
 }
 
-/// Says that something cannot be done with a file.
-pub(super) fn cannot(verb: &str, name: impl Display, problem: impl Display) -> ToolError {
+pub(super) fn file_error(verb: &str, name: impl Display, problem: impl Display) -> ToolError {
     ToolError::Failed(format!("cannot {verb} {name}: {problem}"))
 }
 
-/// The same error, with a line more.
-pub(super) fn and(error: ToolError, line: impl Display) -> ToolError {
+/// Appends a line to an error's message.
+pub(super) fn with_hint(error: ToolError, line: impl Display) -> ToolError {
     match error {
         ToolError::Failed(message) => ToolError::Failed(format!("{message}\n  {line}")),
         other => other,
     }
 }
 
-/// Does work that takes long without waiting, beside what waits.
-pub(super) async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+/// Runs `work` on the blocking thread pool, and propagates its panic.
+pub(super) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|problem| std::panic::resume_unwind(problem.into_panic()))
 }

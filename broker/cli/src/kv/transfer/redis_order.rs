@@ -5,15 +5,14 @@ use model::Values;
 use redis_commands::import_order::Pass;
 use redis_commands::layout::MARK;
 
-/// Rows, and how they are written.
 pub(super) struct OrderedRows {
     rows: Rows,
-    /// Collections among them, each of which takes a record more.
+    /// The number of Redis collections. Each needs one extra record.
     collections: u64,
 }
 
 impl OrderedRows {
-    /// Goes through the rows of a table of bytes once.
+    /// For a table with `kv.value=bytes`, scans the rows once to count the collections.
     pub(super) fn of(mut rows: Rows, layout: &Layout) -> files::Result<Self> {
         let (mut heads, mut is_marked) = (0, false);
         if layout.values == Values::Bytes {
@@ -27,24 +26,24 @@ impl OrderedRows {
         Ok(OrderedRows { rows, collections })
     }
 
-    /// How many of the first records are no rows.
-    pub(super) fn added(&self) -> u64 {
+    /// The number of extra records, which are written before the rows.
+    pub(super) fn extra_records(&self) -> u64 {
         self.collections
     }
 
-    /// Shows each record that is to be written.
-    pub(super) fn each(&mut self, mut take: impl FnMut(Row<'_>) -> files::Result<()>) -> files::Result<()> {
+    /// Calls `visit` for each record, in write order.
+    pub(super) fn for_each(&mut self, mut visit: impl FnMut(Row<'_>) -> files::Result<()>) -> files::Result<()> {
         if self.collections == 0 {
-            return self.rows.each(take);
+            return self.rows.each(visit);
         }
         Pass::ALL.into_iter().try_for_each(|pass| {
             self.rows.each(|row| {
                 let written = pass.writes(row.key, row.value);
                 if written.itself {
-                    take(row)?;
+                    visit(row)?;
                 }
                 let expires = None;
-                (written.owner.iter()).try_for_each(|(key, value)| take(Row { key, value, expires }))
+                (written.owner.iter()).try_for_each(|(key, value)| visit(Row { key, value, expires }))
             })
         })
     }

@@ -1,4 +1,4 @@
-//! Transfers the rows of a table with `kv.value=schema` as JSON. They go by HTTP, for only a broker knows the schemas.
+//! Transfers the rows of a table with `kv.value=schema` as JSON. Uses HTTP, because only the broker has the schemas.
 
 use std::borrow::Cow;
 
@@ -11,15 +11,15 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{and, beside, counted};
+use super::{plural, run_blocking, with_hint};
 use crate::error::ToolError;
 use crate::http_client::{self, HttpClient, HttpRequest};
 
-/// Rows are sent when they are so many, or have so many bytes.
-const PIECE_ROWS: usize = 2_000;
-const PIECE_BYTES: usize = 1 << 20;
+/// A request is sent when it reaches either limit.
+const CHUNK_ROWS: usize = 2_000;
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// A row, as the HTTP API gives it.
+/// One row of a streamed scan response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Line<'l> {
@@ -36,17 +36,17 @@ struct WriteResponse {
     results: Vec<Value>,
 }
 
-/// Reads all rows, each as it is when its turn comes.
+/// Scans all rows into `spool`. This is not a point-in-time snapshot.
 pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
-    let asked = HttpRequest::get(format!("{}?all&scan", http_client::table(table)));
-    let mut lines = http.listen(asked).await?;
+    let request = HttpRequest::get(format!("{}?all&scan", http_client::table_path(table)));
+    let mut lines = http.stream(request).await?;
     while let Some(text) = lines.next_line().await? {
         let Ok(line) = serde_json::from_str::<Line<'_>>(&text) else {
-            let said = serde_json::from_str(&text).ok().as_ref().and_then(refusal);
-            return Err(said.unwrap_or_else(|| unreadable(&text)));
+            let error = serde_json::from_str(&text).ok().as_ref().and_then(error_of);
+            return Err(error.unwrap_or_else(|| decode_error(&text)));
         };
         let key = line.key_bytes.map(|bytes| BASE64_STANDARD.decode(bytes)).transpose();
-        let key = key.map_err(unreadable)?;
+        let key = key.map_err(decode_error)?;
         spool.put(Row {
             key: key.as_deref().unwrap_or(line.key.as_bytes()),
             value: line.value.get().as_bytes(),
@@ -56,66 +56,66 @@ pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spoo
     Ok(())
 }
 
-/// Writes rows, and says how many they were. An error says how far it came.
-pub(in crate::kv) async fn fill(http: &HttpClient, table: &str, mut rows: Rows) -> Result<u64, ToolError> {
+/// Writes the rows and returns their count. An error includes how many were written.
+pub(in crate::kv) async fn write_rows(http: &HttpClient, table: &str, mut rows: Rows) -> Result<u64, ToolError> {
     let (total, mut written) = (rows.count(), 0);
-    let (sender, mut pieces) = mpsc::channel(1);
+    let (sender, mut chunks) = mpsc::channel(1);
     let send = async {
         let sent = async {
-            while let Some(writes) = pieces.recv().await {
-                let results = write(http, table, writes).await?;
-                written += results.iter().filter(|result| refusal(result).is_none()).count() as u64;
-                results.iter().find_map(refusal).map_or(Ok(()), Err)?;
+            while let Some(writes) = chunks.recv().await {
+                let results = write_chunk(http, table, writes).await?;
+                written += results.iter().filter(|result| error_of(result).is_none()).count() as u64;
+                results.iter().find_map(error_of).map_or(Ok(()), Err)?;
             }
             Ok::<_, ToolError>(())
         };
         let sent = sent.await;
-        pieces.close();
+        chunks.close();
         sent
     };
-    let (sent, read) = tokio::join!(send, beside(move || hand_over(&mut rows, &sender)));
-    let so_far = format!("at least {written} of {} were written", counted(total, "row"));
+    let (sent, read) = tokio::join!(send, run_blocking(move || send_chunks(&mut rows, &sender)));
+    let so_far = format!("at least {written} of {} were written", plural(total, "row"));
     let done = sent.and_then(|()| Ok(read?));
-    done.map(|()| written).map_err(|problem| and(problem, so_far))
+    done.map(|()| written).map_err(|problem| with_hint(problem, so_far))
 }
 
-/// What became of each.
-async fn write(http: &HttpClient, table: &str, writes: Vec<String>) -> Result<Vec<Value>, ToolError> {
-    let asked = HttpRequest {
+/// Returns the result of each write.
+async fn write_chunk(http: &HttpClient, table: &str, writes: Vec<String>) -> Result<Vec<Value>, ToolError> {
+    let request = HttpRequest {
         method: Method::POST,
-        path: http_client::table(table),
+        path: http_client::table_path(table),
         body: format!("{{\"writes\":[{}]}}", writes.join(",")).into(),
         ..HttpRequest::default()
     };
-    let written: WriteResponse = serde_json::from_slice(&http.ask(asked).await?.body).map_err(unreadable)?;
+    let written: WriteResponse = serde_json::from_slice(&http.send(request).await?.body).map_err(decode_error)?;
     Ok(written.results)
 }
 
-fn hand_over(rows: &mut Rows, sender: &mpsc::Sender<Vec<String>>) -> files::Result<()> {
-    let send = |piece| {
-        let sent = sender.blocking_send(piece);
+fn send_chunks(rows: &mut Rows, sender: &mpsc::Sender<Vec<String>>) -> files::Result<()> {
+    let send = |chunk| {
+        let sent = sender.blocking_send(chunk);
         sent.map_err(|_| files::Error::File("the writer has stopped".to_owned()))
     };
-    let (mut piece, mut bytes) = (Vec::new(), 0);
+    let (mut chunk, mut bytes) = (Vec::new(), 0);
     rows.each(|row| {
         let (key, value) = (BASE64_STANDARD.encode(row.key), String::from_utf8_lossy(row.value));
         let expires = json!(row.expires);
         let write = format!(r#"{{"key":{{"base64":"{key}"}},"expires":{expires},"put":{value}}}"#);
         bytes += write.len();
-        piece.push(write);
-        if piece.len() == PIECE_ROWS || bytes >= PIECE_BYTES {
+        chunk.push(write);
+        if chunk.len() == CHUNK_ROWS || bytes >= CHUNK_BYTES {
             bytes = 0;
-            send(std::mem::take(&mut piece))?;
+            send(std::mem::take(&mut chunk))?;
         }
         Ok(())
     })?;
-    send(piece)
+    send(chunk)
 }
 
-fn refusal(answer: &Value) -> Option<ToolError> {
-    Some(ToolError::Failed(answer.get("message")?.as_str()?.to_owned()))
+fn error_of(result: &Value) -> Option<ToolError> {
+    Some(ToolError::Failed(result.get("message")?.as_str()?.to_owned()))
 }
 
-fn unreadable(problem: impl std::fmt::Display) -> ToolError {
+fn decode_error(problem: impl std::fmt::Display) -> ToolError {
     ToolError::Failed(format!("cannot decode the broker's response: {problem}"))
 }

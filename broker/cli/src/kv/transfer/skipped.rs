@@ -6,11 +6,11 @@ use std::hash::BuildHasher;
 use model::{KeyPartitioner, SkipReason};
 use storage::record_batch::Record;
 
-use super::counted;
+use super::plural;
 
 #[derive(Default)]
 pub(super) struct Skipped {
-    /// By a hash of partition and key, so that a later record of the key replaces or deletes the entry.
+    /// Keyed by a hash of partition and key, so that a later record of the key replaces or deletes the entry.
     keys: HashMap<u64, SkipReason>,
     /// Counts that were determined elsewhere: by the broker, or while writing the rows.
     pub(super) counted: BTreeMap<SkipReason, u64>,
@@ -19,8 +19,8 @@ pub(super) struct Skipped {
 }
 
 impl Skipped {
-    /// Notes a record whose key is missing, invalid or in the wrong partition.
-    pub(super) fn note(&mut self, partition: i32, record: &Record, reason: SkipReason) {
+    /// Adds a record whose key is missing, invalid or in the wrong partition.
+    pub(super) fn add(&mut self, partition: i32, record: &Record, reason: SkipReason) {
         let hash = match record.key.as_deref() {
             Some(key) => self.keys.hasher().hash_one((partition, key)),
             None => self.keys.hasher().hash_one((partition, record.offset)),
@@ -40,7 +40,7 @@ impl Skipped {
         counts
     }
 
-    /// Prints the counts and their fixes, again only once the total has doubled.
+    /// Prints the counts and their fixes. Prints again only after the total has doubled.
     pub(super) fn warn(&mut self, table: &str, partitioner: KeyPartitioner) {
         let total = self.keys.len() as u64 + self.counted.values().sum::<u64>();
         if total < (2 * self.warned).max(1) {
@@ -48,7 +48,7 @@ impl Skipped {
         }
         self.warned = total;
         for (reason, keys) in self.counts() {
-            let (keys, problem, fix) = (counted(keys, "key"), reason.problem(), reason.fix(partitioner));
+            let (keys, problem, fix) = (plural(keys, "key"), reason.problem(), reason.fix(partitioner));
             crate::confirm::warn(&format!(
                 "skipped {keys} of {table} ({problem})\n  {fix}\n  list them with `weir kv skipped {table}`"
             ));

@@ -1,4 +1,4 @@
-//! What is imported, as a file of this machine that can be read more than once.
+//! Provides an import's source as a local file that can be read more than once.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -10,45 +10,45 @@ use objects::Location;
 use objects::object_store::path::Path;
 use objects::object_store::{self, ObjectStoreExt};
 
-use super::cannot;
+use super::file_error;
 use crate::error::ToolError;
 
-/// All of standard input.
-pub(in crate::kv) fn standard_input(reading: &FileImport) -> Result<File, ToolError> {
-    copy_of(io::stdin().lock(), "standard input", reading)
+/// Copies standard input to a temporary file.
+pub(in crate::kv) fn standard_input(import: &FileImport) -> Result<File, ToolError> {
+    copy_to_temp(io::stdin().lock(), "standard input", import)
 }
 
-/// A file itself; of a pipe or an object, a copy.
-pub(in crate::kv) async fn open(place: &Location, reading: &FileImport) -> Result<File, ToolError> {
-    let Some(path) = &place.local else {
-        let copy = download(place, &place.path).await;
-        return copy.map_err(|problem| cannot("read", place, problem));
+/// Opens a regular file directly. Copies a pipe or an object to a temporary file.
+pub(in crate::kv) async fn open(location: &Location, import: &FileImport) -> Result<File, ToolError> {
+    let Some(path) = &location.local else {
+        let copy = download(location, &location.path).await;
+        return copy.map_err(|problem| file_error("read", location, problem));
     };
-    let unreadable = |problem: io::Error| cannot("read", place, problem);
+    let unreadable = |problem: io::Error| file_error("read", location, problem);
     let file = File::open(path).map_err(unreadable)?;
     match file.metadata().map_err(unreadable)?.is_file() {
         true => Ok(file),
-        false => copy_of(file, place, reading),
+        false => copy_to_temp(file, location, import),
     }
 }
 
-/// A temporary copy of an object in the store of `place`.
-pub(super) async fn download(place: &Location, path: &Path) -> Result<File, String> {
-    let not_read = |problem: object_store::Error| match problem {
+/// Downloads an object to a temporary file.
+pub(super) async fn download(location: &Location, path: &Path) -> Result<File, String> {
+    let read_error = |problem: object_store::Error| match problem {
         object_store::Error::NotFound { .. } => "the object does not exist".to_owned(),
         problem => objects::describe(&problem),
     };
-    let not_kept =
+    let copy_error =
         |problem: io::Error| format!("cannot make a temporary copy: {problem}; set TMPDIR to another directory");
-    let mut pieces = place.store.get(path).await.map_err(not_read)?.into_stream();
-    let mut copy = tempfile::tempfile().map_err(not_kept)?;
-    while let Some(piece) = pieces.next().await {
-        copy.write_all(&piece.map_err(not_read)?).map_err(not_kept)?;
+    let mut chunks = location.store.get(path).await.map_err(read_error)?.into_stream();
+    let mut copy = tempfile::tempfile().map_err(copy_error)?;
+    while let Some(chunk) = chunks.next().await {
+        copy.write_all(&chunk.map_err(read_error)?).map_err(copy_error)?;
     }
     Ok(copy)
 }
 
-fn copy_of(source: impl Read, name: impl Display, reading: &FileImport) -> Result<File, ToolError> {
-    let copy = reading.copy_stream(source);
+fn copy_to_temp(source: impl Read, name: impl Display, import: &FileImport) -> Result<File, ToolError> {
+    let copy = import.copy_stream(source);
     copy.map_err(|problem| ToolError::Failed(format!("{name}: {problem}\n  nothing was written")))
 }

@@ -12,25 +12,24 @@ use storage::compression::Codec;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::log::EXPIRES;
+use super::log::EXPIRES_HEADER;
 use super::redis_order::OrderedRows;
-use super::{MANY, and, beside, counted, now_ms};
+use super::{PROGRESS_THRESHOLD, now_ms, plural, run_blocking, with_hint};
 use crate::error::ToolError;
 use crate::progress::Progress;
 
-/// The most bytes of a batch, where the topic takes so many.
+/// The maximum batch size, unless the topic's limit is lower.
 const BATCH_BYTES: usize = 512 << 10;
-/// Bytes of a batch beside its records, at most.
+/// An upper bound on a batch's overhead.
 const HEADER_BYTES: usize = 128;
-/// Records are handed to the producer when they have so many bytes, and so many such pieces wait.
-const PIECE_BYTES: usize = 256 << 10;
-const WAITING: usize = 4;
+/// Records are passed to the producer in chunks of this size.
+const CHUNK_BYTES: usize = 256 << 10;
+const MAX_QUEUED_CHUNKS: usize = 4;
 const LINGER: Duration = Duration::from_millis(50);
-/// Between two questions for a topic that was just made.
-const PAUSE: Duration = Duration::from_millis(20);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Makes a table, and waits until it has leaders.
-pub(in crate::kv) async fn make(
+/// Creates a table, and waits until its partitions have leaders.
+pub(in crate::kv) async fn create(
     cluster: &Cluster,
     name: &str,
     settings: &Settings,
@@ -43,21 +42,21 @@ pub(in crate::kv) async fn make(
         configs: settings.clone().into_iter().collect(),
     };
     cluster.create_topic(&topic, false).await?;
-    let end = Instant::now() + cluster.timeout();
+    let deadline = Instant::now() + cluster.timeout();
     loop {
-        let is_late = Instant::now() >= end;
+        let timed_out = Instant::now() >= deadline;
         match cluster.topic(name).await {
-            Ok(topic) if is_late || topic.partitions.iter().all(|it| it.leader.is_some()) => return Ok(topic),
-            Err(problem) if is_late || problem.code() != Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+            Ok(topic) if timed_out || topic.partitions.iter().all(|it| it.leader.is_some()) => return Ok(topic),
+            Err(problem) if timed_out || problem.code() != Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
                 return Err(problem.into());
             }
-            _ => tokio::time::sleep(PAUSE).await,
+            _ => tokio::time::sleep(LEADER_POLL_INTERVAL).await,
         }
     }
 }
 
-/// Writes rows, and says how many they were. An error says how far it came.
-pub(in crate::kv) async fn fill(
+/// Writes the rows and returns their count. An error includes how many were written.
+pub(in crate::kv) async fn write_rows(
     cluster: Arc<Cluster>,
     topic: &Topic,
     settings: &Settings,
@@ -76,65 +75,65 @@ pub(in crate::kv) async fn fill(
         idempotent: true,
         place: partition_of,
     };
-    let (total, of_table) = (rows.count(), layout.clone());
-    let mut rows = beside(move || OrderedRows::of(rows, &of_table)).await?;
-    let added = rows.added();
+    let (total, row_layout) = (rows.count(), layout.clone());
+    let mut rows = run_blocking(move || OrderedRows::of(rows, &row_layout)).await?;
+    let extra = rows.extra_records();
     let producer = Producer::new(cluster, topic, options).await;
-    let mut producer = producer.map_err(|problem| and(problem.into(), "no row was written"))?;
-    let (sender, mut records) = mpsc::channel(WAITING);
-    let progress = Progress::records(Some(total), total >= MANY);
+    let mut producer = producer.map_err(|problem| with_hint(problem.into(), "no row was written"))?;
+    let (sender, mut records) = mpsc::channel(MAX_QUEUED_CHUNKS);
+    let progress = Progress::records(Some(total), total >= PROGRESS_THRESHOLD);
     let send = async {
         let sent = producer
             .run(&mut records, |sent| {
-                progress.set(sent.records.saturating_sub(added), sent.bytes)
+                progress.set(sent.records.saturating_sub(extra), sent.bytes)
             })
             .await;
         records.close();
         sent
     };
-    let (sent, read) = tokio::join!(send, beside(move || hand_over(&mut rows, &layout, &sender)));
+    let (sent, read) = tokio::join!(send, run_blocking(move || send_chunks(&mut rows, &layout, &sender)));
     progress.finish();
-    let written = producer.sent().records.saturating_sub(added);
-    let so_far = format!("at least {written} of {} were written", counted(total, "row"));
+    let written = producer.sent().records.saturating_sub(extra);
+    let so_far = format!("at least {written} of {} were written", plural(total, "row"));
     let done = sent.map_err(ToolError::from).and_then(|_| Ok(read?));
-    done.map(|()| written).map_err(|problem| and(problem, so_far))
+    done.map(|()| written).map_err(|problem| with_hint(problem, so_far))
 }
 
-fn hand_over(rows: &mut OrderedRows, layout: &Layout, sender: &mpsc::Sender<Vec<NewRecord>>) -> files::Result<()> {
-    let send = |piece| {
+fn send_chunks(rows: &mut OrderedRows, layout: &Layout, sender: &mpsc::Sender<Vec<NewRecord>>) -> files::Result<()> {
+    let send = |chunk| {
         sender
-            .blocking_send(piece)
+            .blocking_send(chunk)
             .map_err(|_| files::Error::File("the producer has stopped".to_owned()))
     };
-    let (mut piece, mut bytes, timestamp) = (Vec::new(), 0, now_ms());
-    rows.each(|row| {
-        let record = record(row, layout, timestamp);
+    let (mut chunk, mut bytes, timestamp) = (Vec::new(), 0, now_ms());
+    rows.for_each(|row| {
+        let record = to_record(row, layout, timestamp);
         bytes += record.as_ref().map_or(0, NewRecord::size);
-        piece.extend(record);
-        if bytes >= PIECE_BYTES {
+        chunk.extend(record);
+        if bytes >= CHUNK_BYTES {
             bytes = 0;
-            send(std::mem::take(&mut piece))?;
+            send(std::mem::take(&mut chunk))?;
         }
         Ok(())
     })?;
-    send(piece)
+    send(chunk)
 }
 
-/// Nothing for what a log had that is no row.
-fn record(row: Row<'_>, layout: &Layout, timestamp: i64) -> Option<NewRecord> {
+/// Returns `None` if the key or value is invalid for the table.
+fn to_record(row: Row<'_>, layout: &Layout, timestamp: i64) -> Option<NewRecord> {
     let key = layout
         .keys
         .stored(row.key)
         .ok()
         .filter(|_| layout.is_value(row.value))?;
-    let end = row
+    let expiry = row
         .expires
-        .map(|end| (EXPIRES.to_owned(), Some(Bytes::from(end.to_string()))));
+        .map(|expiry| (EXPIRES_HEADER.to_owned(), Some(Bytes::from(expiry.to_string()))));
     Some(NewRecord {
         partition: Some(layout.partition(&key)),
         key: Some(Bytes::from(key.into_owned())),
         value: Some(Bytes::copy_from_slice(row.value)),
-        headers: end.into_iter().collect(),
+        headers: expiry.into_iter().collect(),
         timestamp,
     })
 }

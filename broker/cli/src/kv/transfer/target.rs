@@ -1,7 +1,7 @@
-//! Where an export goes.
+//! The destination of an export: a stream, a file or an object.
 //!
-//! Invariant: a file or object has its name only when it is whole. A file is synced, then renamed, then its folder is synced. A target that
-//! is dropped before takes back what it has written.
+//! Invariant: a file or object appears under its name only when it is complete. A file is synced, then renamed, then
+//! its directory is synced. Dropping an unfinished target discards the partial output.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufWriter, Write};
@@ -15,99 +15,98 @@ use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::{beside, cannot};
+use super::{file_error, run_blocking};
 use crate::error::ToolError;
 
-/// Bytes that are handed on at once, and how many such pieces wait.
-const PIECE_BYTES: usize = 256 << 10;
-const WAITING: usize = 4;
-/// Bytes of a part in an object store, which takes 10,000 of them; and how many are under way.
+/// Output is passed to the writing task in chunks of this size.
+const CHUNK_BYTES: usize = 256 << 10;
+const MAX_QUEUED_CHUNKS: usize = 4;
+/// The part size of a multipart upload, which can have at most 10,000 parts.
 const PART_BYTES: usize = 32 << 20;
-const PARTS_UNDER_WAY: usize = 2;
-/// So long a store gets to forget the parts of an upload that has failed.
-const ABORT_PATIENCE: Duration = Duration::from_secs(5);
+const PARALLEL_PARTS: usize = 2;
+/// How long to wait for the store to abort a failed upload.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A place that is being written to.
 pub(in crate::kv) struct Target {
     name: String,
-    way: Sink,
+    sink: Sink,
 }
 
 enum Sink {
     /// Standard output, a pipe or a device.
     Stream(Box<dyn Write + Send>),
-    /// A file beside the one that is meant.
+    /// A temporary file, and the path in the same directory that it will be renamed to.
     File(NamedTempFile, PathBuf),
     Object(Upload),
 }
 
-/// Nothing once it is finished.
+/// A multipart upload that is aborted on drop. `None` after it has finished.
 struct Upload(Option<WriteMultipart>);
 
 impl Target {
     pub(in crate::kv) fn standard_output() -> Self {
         Target {
             name: "standard output".to_owned(),
-            way: Sink::Stream(Box::new(io::stdout())),
+            sink: Sink::Stream(Box::new(io::stdout())),
         }
     }
 
-    /// Begins to write: who cannot is told so before a table is read.
-    pub(in crate::kv) async fn open(place: &Location) -> Result<Self, ToolError> {
-        let way = match &place.local {
-            Some(path) => Sink::local(path).map_err(|problem| cannot("write", place, problem))?,
+    /// Opens the destination early, so that an unwritable one fails before the table is read.
+    pub(in crate::kv) async fn open(location: &Location) -> Result<Self, ToolError> {
+        let sink = match &location.local {
+            Some(path) => Sink::local(path).map_err(|problem| file_error("write", location, problem))?,
             None => {
-                let upload = place.store.put_multipart(&place.path).await;
-                let upload = upload.map_err(|problem| cannot("write", place, store_error(problem)))?;
+                let upload = location.store.put_multipart(&location.path).await;
+                let upload = upload.map_err(|problem| file_error("write", location, store_error(problem)))?;
                 Sink::Object(Upload(Some(WriteMultipart::new_with_chunk_size(upload, PART_BYTES))))
             }
         };
-        let name = place.to_string();
-        Ok(Target { name, way })
+        let name = location.to_string();
+        Ok(Target { name, sink })
     }
 
-    /// Whether there is something to take back.
+    /// A stream's partial output cannot be discarded.
     pub(in crate::kv) fn is_stream(&self) -> bool {
-        matches!(self.way, Sink::Stream(_))
+        matches!(self.sink, Sink::Stream(_))
     }
 
-    /// Where rows are kept meanwhile: on the disk that gets them, if that is one of this machine.
-    pub(in crate::kv) fn folder(&self) -> PathBuf {
-        match &self.way {
-            Sink::File(_, path) if std::env::var_os("TMPDIR").is_none() => folder_of(path).to_owned(),
+    /// The directory for spooled rows: that of a local target file, unless TMPDIR is set.
+    pub(in crate::kv) fn spool_dir(&self) -> PathBuf {
+        match &self.sink {
+            Sink::File(_, path) if std::env::var_os("TMPDIR").is_none() => parent_dir(path).to_owned(),
             _ => std::env::temp_dir(),
         }
     }
 
-    /// Takes all that `write` writes, and makes it whole. Gives what that gives, and how many bytes they were.
-    pub(in crate::kv) async fn fill<T: Send + 'static>(
+    /// Runs `write`, then commits its output. Returns its result and the number of bytes written.
+    pub(in crate::kv) async fn write_with<T: Send + 'static>(
         mut self,
         write: impl FnOnce(&mut (dyn Write + Send)) -> files::Result<T> + Send + 'static,
     ) -> Result<(T, u64), ToolError> {
-        let (sender, mut pieces) = mpsc::channel(WAITING);
-        let written = beside(move || {
-            let mut out = BufWriter::with_capacity(PIECE_BYTES, ChunkSender(sender));
+        let (sender, mut chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
+        let written = run_blocking(move || {
+            let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkSender(sender));
             let outcome = write(&mut out)?;
             out.flush()?;
             Ok::<_, files::Error>(outcome)
         });
-        let way = &mut self.way;
-        let taken = async move {
+        let sink = &mut self.sink;
+        let stored = async move {
             let mut bytes = 0;
-            while let Some(piece) = pieces.recv().await {
-                bytes += piece.len() as u64;
-                way.write(piece).await?;
+            while let Some(chunk) = chunks.recv().await {
+                bytes += chunk.len() as u64;
+                sink.write(chunk).await?;
             }
             Ok::<_, io::Error>(bytes)
         };
-        let (written, taken) = tokio::join!(written, taken);
+        let (written, stored) = tokio::join!(written, stored);
         let is_stream = self.is_stream();
         let failed = |problem: io::Error| match problem.kind() {
             io::ErrorKind::BrokenPipe if is_stream => ToolError::Unread,
-            _ => cannot("write", &self.name, problem),
+            _ => file_error("write", &self.name, problem),
         };
-        let (bytes, outcome) = (taken.map_err(failed)?, written?);
-        self.way.finish().await.map_err(failed)?;
+        let (bytes, outcome) = (stored.map_err(failed)?, written?);
+        self.sink.finish().await.map_err(failed)?;
         Ok((outcome, bytes))
     }
 }
@@ -116,24 +115,24 @@ impl Sink {
     fn local(path: &Path) -> io::Result<Self> {
         let (path, old) = match fs::metadata(path) {
             Ok(old) if !old.is_file() => return Ok(Sink::Stream(Box::new(File::options().write(true).open(path)?))),
-            // A link goes on pointing to it, and nobody may read it who could not read the old one.
+            // Replace a symlink's target, not the link, and keep the old file's permissions.
             Ok(old) => (path.canonicalize()?, Some(old.permissions())),
             Err(_) => (path.to_owned(), None),
         };
         let mut builder = tempfile::Builder::new();
         builder.prefix(".weir-").suffix(".partial");
         builder.permissions(old.unwrap_or_else(|| Permissions::from_mode(0o666)));
-        Ok(Sink::File(builder.tempfile_in(folder_of(&path))?, path))
+        Ok(Sink::File(builder.tempfile_in(parent_dir(&path))?, path))
     }
 
-    async fn write(&mut self, piece: Vec<u8>) -> io::Result<()> {
+    async fn write(&mut self, chunk: Vec<u8>) -> io::Result<()> {
         match self {
-            Sink::Stream(stream) => stream.write_all(&piece),
-            Sink::File(file, _) => file.as_file_mut().write_all(&piece),
+            Sink::Stream(stream) => stream.write_all(&chunk),
+            Sink::File(file, _) => file.as_file_mut().write_all(&chunk),
             Sink::Object(Upload(upload)) => {
                 if let Some(upload) = upload {
-                    upload.wait_for_capacity(PARTS_UNDER_WAY).await.map_err(store_error)?;
-                    upload.put(piece.into());
+                    upload.wait_for_capacity(PARALLEL_PARTS).await.map_err(store_error)?;
+                    upload.put(chunk.into());
                 }
                 Ok(())
             }
@@ -146,7 +145,7 @@ impl Sink {
             Sink::File(file, path) => {
                 file.as_file().sync_all()?;
                 file.persist(&path)?;
-                File::open(folder_of(&path))?.sync_all()
+                File::open(parent_dir(&path))?.sync_all()
             }
             Sink::Object(mut upload) => match upload.0.take() {
                 Some(upload) => upload.finish().await.map(drop).map_err(store_error),
@@ -159,8 +158,8 @@ impl Sink {
 impl Drop for Upload {
     fn drop(&mut self) {
         if let Some(upload) = self.0.take() {
-            let abort = async { tokio::time::timeout(ABORT_PATIENCE, upload.abort()).await };
-            // Parts that stay are seen by nobody.
+            let abort = async { tokio::time::timeout(ABORT_TIMEOUT, upload.abort()).await };
+            // Best effort: leftover parts are invisible to readers.
             let _ = tokio::task::block_in_place(|| Handle::current().block_on(abort));
         }
     }
@@ -170,7 +169,7 @@ fn store_error(error: object_store::Error) -> io::Error {
     io::Error::other(objects::describe(&error))
 }
 
-fn folder_of(path: &Path) -> &Path {
+fn parent_dir(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 

@@ -1,4 +1,4 @@
-//! Exports a topic that is not a table: every committed record below the end offsets at the start.
+//! Exports a topic that is not a table: every record that was committed when the export started.
 
 use client::admin::OffsetSpec;
 use client::consume::{Consumer, FetchOptions, Position};
@@ -6,7 +6,7 @@ use files::{Format, RecordSpool, TopicRecord};
 
 use super::log::{self, Log};
 use super::target::Target;
-use super::{MANY, counted};
+use super::{PROGRESS_THRESHOLD, plural};
 use crate::confirm::warn;
 use crate::error::ToolError;
 use crate::output::human_bytes;
@@ -16,7 +16,7 @@ use crate::progress::Progress;
 struct Gaps {
     offsets: u64,
     /// A log start offset has passed a gap, so retention or DeleteRecords may have caused it during the export.
-    is_overtaken: bool,
+    maybe_deleted: bool,
 }
 
 /// Writes the file, and fails afterwards if records were deleted before they could be read.
@@ -28,18 +28,22 @@ pub(in crate::kv) async fn run(
 ) -> Result<(), ToolError> {
     let name = &log.topic.name;
     let starts = log.offsets(OffsetSpec::Earliest).await?;
-    // Asked first, so that only an open transaction can put a last stable offset below its high watermark.
+    // Fetch the high watermarks first, so that only an open transaction can put a last stable offset below them.
     let partitions = log.topic.partitions.iter();
-    let asked: Vec<_> = partitions
+    let specs: Vec<_> = partitions
         .map(|it| ((name.clone(), it.index), OffsetSpec::Latest))
         .collect();
-    let high_watermarks = log.cluster.offsets(&asked, false).await?;
+    let high_watermarks = log.cluster.offsets(&specs, false).await?;
     let ends = log.offsets(OffsetSpec::Latest).await?;
 
-    let mut spool = RecordSpool::new(&target.folder())?;
+    let mut spool = RecordSpool::new(&target.spool_dir())?;
     let gaps = read(log, &starts, &ends, &mut spool).await?;
-    let (records, bytes) = target.fill(move |out| spool.write(format, out)).await?;
-    let (records, size, offsets) = (counted(records, "record"), human_bytes(bytes), log::shown(&ends));
+    let (records, bytes) = target.write_with(move |out| spool.write(format, out)).await?;
+    let (records, size, offsets) = (
+        plural(records, "record"),
+        human_bytes(bytes),
+        log::format_offsets(&ends),
+    );
     eprintln!("exported {records} of {name} ({size}), up to offsets {offsets}");
 
     if high_watermarks
@@ -51,8 +55,8 @@ pub(in crate::kv) async fn run(
             "{name} has an open transaction; records after its start were not exported"
         ));
     }
-    let (removed, offsets) = (counted(gaps.offsets, "record"), counted(gaps.offsets, "offset"));
-    match (gaps.offsets, gaps.is_overtaken) {
+    let (removed, offsets) = (plural(gaps.offsets, "record"), plural(gaps.offsets, "offset"));
+    match (gaps.offsets, gaps.maybe_deleted) {
         (0, _) => {}
         (_, false) => eprintln!("weir: {name} has no record at {offsets}, as after compaction"),
         (_, true) if allow_skipped => warn(&format!("up to {removed} of {name} were deleted during the export")),
@@ -73,7 +77,7 @@ async fn read(log: &Log, starts: &[i64], ends: &[i64], spool: &mut RecordSpool) 
         .zip(0..)
         .map(|((next, end), index)| ((log.topic.name.clone(), index), Position { next, end: Some(end) }));
     let mut consumer = Consumer::start(log.cluster.clone(), positions.collect(), FetchOptions::default());
-    let progress = Progress::records(Some(expected), expected >= MANY);
+    let progress = Progress::records(Some(expected), expected >= PROGRESS_THRESHOLD);
     let (mut records, mut bytes, mut first_gaps) = (0, 0, starts.to_vec());
     while let Some(chunk) = consumer.next().await? {
         let partition = chunk.partition.1;
@@ -101,6 +105,6 @@ async fn read(log: &Log, starts: &[i64], ends: &[i64], spool: &mut RecordSpool) 
     let mut partitions = first_gaps.iter().zip(ends).zip(&new_starts);
     Ok(Gaps {
         offsets: expected.saturating_sub(records + consumer.unseen()),
-        is_overtaken: partitions.any(|((gap, end), start)| gap < end.min(start)),
+        maybe_deleted: partitions.any(|((gap, end), start)| gap < end.min(start)),
     })
 }

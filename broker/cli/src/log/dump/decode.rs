@@ -1,11 +1,11 @@
-//! The records of a broker's own topics, in words.
+//! Decodes the records of internal topics to text.
 
 use bytes::Bytes;
 
 use node::metadata::record::{Record as MetadataRecord, SnapshotPart};
 use weir_coordinator::dump::{group, share, transaction};
 
-/// Which topic a log is of, as far as its records can be decoded.
+/// The record format of an internal topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Schema {
     /// `__consumer_offsets`.
@@ -19,7 +19,7 @@ pub(super) enum Schema {
 }
 
 impl Schema {
-    /// By the name of the partition's directory.
+    /// Detects the format from the name of the partition's directory.
     pub(super) fn of(partition: &str) -> Option<Self> {
         match partition.rsplit_once('-') {
             Some(("__consumer_offsets", _)) => Some(Schema::Groups),
@@ -30,7 +30,6 @@ impl Schema {
         }
     }
 
-    /// What a record says.
     pub(super) fn decode(self, offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
         match self {
             Schema::Groups => group(offset, key, value),

@@ -1,15 +1,14 @@
-//! What a dump prints: one item after the other, each a line, an object or a document.
+//! The items that a dump prints, each as a line of text, a JSON object or a YAML document.
 
 use serde::Serialize;
 
 use crate::record_json::{Header, Text};
-use crate::time::show_time;
+use crate::time::format_time;
 
-/// One thing that a file holds.
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Item {
-    /// What follows is from this file.
+    /// Starts the items of a file.
     File {
         path: String,
         kind: &'static str,
@@ -17,7 +16,7 @@ pub(super) enum Item {
     },
     Batch(Box<Batch>),
     Record(Box<Record>),
-    /// A message of a format that Kafka no longer writes.
+    /// A message in the legacy format v0 or v1.
     OldMessage {
         position: u64,
         offset: i64,
@@ -54,9 +53,9 @@ pub(super) enum Item {
     Line {
         text: String,
     },
-    /// The batches that follow, in a write-ahead ring, are of this partition.
+    /// Starts the batches of one partition in a write-ahead ring.
     RingPartition {
-        /// `None` if the topic has no directory beside the ring.
+        /// `None` if the ring's log directory has no partition of this topic.
         topic: Option<String>,
         topic_id: String,
         partition: i32,
@@ -65,9 +64,9 @@ pub(super) enum Item {
         topic_id: String,
         partition: i32,
         term: u64,
-        /// As Raft has it: 0 is nobody.
+        /// The Raft id that was voted for; 0 if there is no vote.
         vote: u64,
-        /// The `node.id` behind the vote.
+        /// The same vote as a `node.id`.
         voted_for: Option<i32>,
         raft_entries: usize,
         checkpoint: Option<String>,
@@ -102,7 +101,6 @@ pub(super) struct Batch {
     pub(super) crc: String,
 }
 
-/// A record.
 #[derive(Debug, Serialize)]
 pub(super) struct Record {
     pub(super) offset: i64,
@@ -110,13 +108,13 @@ pub(super) struct Record {
     pub(super) key: Option<Text>,
     pub(super) value: Option<Text>,
     pub(super) headers: Vec<Header>,
-    /// What the broker's own record says.
+    /// The decoded form of an internal or control record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) decoded: Option<String>,
 }
 
 impl Item {
-    /// A line for people.
+    /// Formats the item for `--output text`.
     pub(super) fn line(&self) -> String {
         match self {
             Item::File { path, kind, bytes } => format!("{path}: {kind}, {bytes} bytes"),
@@ -131,7 +129,7 @@ impl Item {
                 "  message at offset {offset}, byte {position}, {bytes} bytes: format v{format}, which is not decoded"
             ),
             Item::Offset { offset, position } => format!("  offset {offset} at byte {position}"),
-            Item::Time { timestamp, offset } => format!("  {} at offset {offset}", show_time(*timestamp)),
+            Item::Time { timestamp, offset } => format!("  {} at offset {offset}", format_time(*timestamp)),
             Item::AbortedTransaction {
                 producer_id,
                 first_offset,
@@ -152,7 +150,7 @@ impl Item {
                 let open = open_transaction_from
                     .map(|from| format!(", transaction open from {from}"))
                     .unwrap_or_default();
-                let time = show_time(*last_timestamp);
+                let time = format_time(*last_timestamp);
                 format!(
                     "  producer {producer_id} epoch {epoch}: sequence {last_sequence} at offset {last}, {time}{open}"
                 )
@@ -217,7 +215,7 @@ impl Batch {
             "  batch {base_offset} to {last_offset} at byte {position}, {bytes} bytes: {records} records, epoch \
              {leader_epoch}, {codec}, {} {}, crc {crc}",
             self.timestamp_type,
-            show_time(self.max_timestamp)
+            format_time(self.max_timestamp)
         );
         if self.producer_id >= 0 {
             let (id, epoch, sequence) = (self.producer_id, self.producer_epoch, self.base_sequence);
@@ -242,7 +240,7 @@ impl Record {
             Some(Text::Plain(text)) => format!("{text:?}"),
             Some(Text::Encoded { base64 }) => format!("base64:{base64}"),
         };
-        let mut line = format!("    record {} {}", self.offset, show_time(self.timestamp));
+        let mut line = format!("    record {} {}", self.offset, format_time(self.timestamp));
         match &self.decoded {
             Some(decoded) => line += &format!(" {decoded}"),
             None => line += &format!(" key {} value {}", text(&self.key), text(&self.value)),

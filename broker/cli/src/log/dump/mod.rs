@@ -1,6 +1,7 @@
-//! `weir log dump`: what stands in the files of a log, Weir's or Apache Kafka's.
+//! `weir log dump`: prints the contents of Weir's or Apache Kafka's log files.
 //!
-//! Invariant: nothing is changed and nothing is locked; any bytes give items or a problem. A segment is read batch by batch.
+//! Invariant: it changes and locks nothing, and reports invalid bytes as a problem instead of panicking. Segments are
+//! streamed batch by batch.
 
 mod decode;
 mod item;
@@ -27,7 +28,7 @@ use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 use uuid::Uuid;
 
 use super::KeyArgs;
-use super::segment_file::{Entry, SegmentFile, without_reserve};
+use super::segment_file::{Entry, SegmentFile, trim_padding};
 use crate::error::ToolError;
 use crate::log::file_name;
 use crate::record_json::{Header, Text};
@@ -37,11 +38,11 @@ use decode::Schema;
 use item::{Batch, Item, Record};
 use weir_config::encryption;
 
-/// The largest small file (index, snapshot, checkpoint) that is read.
-const MAX_SMALL_BYTES: u64 = 1 << 30;
-/// A text file is shown up to here.
+/// The size limit for files that are read into memory: indexes, snapshots and checkpoints.
+const MAX_INDEX_BYTES: u64 = 1 << 30;
+/// A larger file of unknown type is an error.
 const MAX_TEXT_BYTES: u64 = 1 << 20;
-const TRANSACTION_ENTRY: usize = 34;
+const TXN_ENTRY_BYTES: usize = 34;
 const MAX_DESCRIPTORS: usize = 16;
 
 /// Arguments of `weir log dump`.
@@ -77,7 +78,6 @@ enum DumpFormat {
     Yaml,
 }
 
-/// Runs `weir log dump`.
 pub(super) fn run_dump(args: &DumpArgs) -> Result<(), ToolError> {
     let mut dump = Dump {
         args,
@@ -86,7 +86,7 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<(), ToolError> {
         encrypted: None,
     };
     for path in &args.paths {
-        dump.path(path)?;
+        dump.dump_path(path)?;
     }
     dump.output.flush().map_err(ToolError::from_output)?;
     ToolError::reported_if(dump.has_problem)
@@ -96,94 +96,94 @@ struct Dump<'a, W: Write> {
     args: &'a DumpArgs,
     output: BufWriter<W>,
     has_problem: bool,
-    /// The encrypted data directory that was last read in, and its disk.
+    /// Caches the decrypting disk of the most recently used encrypted data directory.
     encrypted: Option<(PathBuf, Arc<dyn Disk>)>,
 }
 
 impl<W: Write> Dump<'_, W> {
-    fn path(&mut self, path: &Path) -> Result<(), ToolError> {
-        let cannot = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
-        if !fs::metadata(path).map_err(cannot)?.is_dir() {
-            return self.file(path);
+    fn dump_path(&mut self, path: &Path) -> Result<(), ToolError> {
+        let read_error = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
+        if !fs::metadata(path).map_err(read_error)?.is_dir() {
+            return self.dump_file(path);
         }
         if path.file_name().is_some_and(|name| name == "journal") {
-            return self.journal(path);
+            return self.dump_journal(path);
         }
-        let entries = fs::read_dir(path).map_err(cannot)?.map(|entry| Ok(entry?.path()));
-        let mut paths = entries.collect::<io::Result<Vec<_>>>().map_err(cannot)?;
+        let entries = fs::read_dir(path).map_err(read_error)?.map(|entry| Ok(entry?.path()));
+        let mut paths = entries.collect::<io::Result<Vec<_>>>().map_err(read_error)?;
         paths.sort_unstable();
         paths.retain(|path| {
             path.file_name()
                 .is_some_and(|name| name != ".lock" && name != weir_config::vendor::fallback::MARKER)
         });
-        paths.iter().try_for_each(|path| self.path(path))
+        paths.iter().try_for_each(|path| self.dump_path(path))
     }
 
-    fn file(&mut self, path: &Path) -> Result<(), ToolError> {
+    fn dump_file(&mut self, path: &Path) -> Result<(), ToolError> {
         let name = file_name(path);
         if let Some(ring) = RingName::parse(&name) {
-            return self.ring(path, ring);
+            return self.dump_ring(path, ring);
         }
         let suffix = name.split_once('.').map_or("", |(_, suffix)| suffix);
-        // A file that was put aside or is being deleted is still what it was.
+        // Ignore `.deleted`, `.cleaned` and `.swap` when determining the file type.
         let suffix = match suffix.strip_suffix(".deleted") {
-            // Where two of a name wait for their removal the second has a number.
-            Some(aside) => aside.split('.').next().unwrap_or_default(),
+            // If two files of the same name await deletion, the second also has a number.
+            Some(rest) => rest.split('.').next().unwrap_or_default(),
             None => suffix,
         };
         let suffix = suffix.trim_end_matches(".cleaned").trim_end_matches(".swap");
         let base = parse_name(&name).map_or(0, |(offset, _)| offset);
         match suffix {
-            "log" => self.segment(path, "log"),
-            _ if is_metadata_snapshot(&name) => self.segment(path, "metadata snapshot"),
-            "index" => self.offset_index(path, base),
-            "timeindex" => self.time_index(path, base),
-            "txnindex" => self.transaction_index(path),
-            "snapshot" => self.snapshot(path),
+            "log" => self.dump_segment(path, "log"),
+            _ if is_metadata_snapshot(&name) => self.dump_segment(path, "metadata snapshot"),
+            "index" => self.dump_offset_index(path, base),
+            "timeindex" => self.dump_time_index(path, base),
+            "txnindex" => self.dump_transaction_index(path),
+            "snapshot" => self.dump_producer_snapshot(path),
             "journal" => {
-                self.head(path, "journal")?;
-                self.line("journal records: pass the journal directory to see the resulting state")
+                self.print_header(path, "journal")?;
+                self.print_line("journal records: pass the journal directory to see the resulting state")
             }
-            _ if name == "leader-epoch-checkpoint" => self.leader_epochs(path),
-            _ => self.text(path),
+            _ if name == "leader-epoch-checkpoint" => self.dump_leader_epochs(path),
+            _ => self.dump_text(path),
         }
     }
 
-    fn segment(&mut self, path: &Path, kind: &'static str) -> Result<(), ToolError> {
-        self.head(path, kind)?;
+    fn dump_segment(&mut self, path: &Path, kind: &'static str) -> Result<(), ToolError> {
+        self.print_header(path, kind)?;
 
         let schema = match kind {
             "log" => Schema::of(&file_name(path.parent().unwrap_or(Path::new("")))),
             _ => Some(Schema::Metadata),
         };
         let schema = schema.filter(|_| self.args.decode);
-        let cannot = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
-        let mut segment = SegmentFile::open_on(&*self.disk_of(path)?, path).map_err(cannot)?;
-        while let Some(entry) = segment.next().map_err(cannot)? {
+        let read_error = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
+        let mut segment = SegmentFile::open_on(&*self.disk_for_file(path)?, path).map_err(read_error)?;
+        while let Some(entry) = segment.next().map_err(read_error)? {
             match entry {
                 Entry::Batch {
                     position,
                     header,
                     bytes,
-                } => self.batch(position, &header, &bytes, schema)?,
-                Entry::Old {
+                } => self.dump_batch(position, &header, &bytes, schema)?,
+                Entry::Legacy {
                     position,
                     offset,
                     magic,
                     size,
-                } => self.item(&Item::OldMessage {
+                } => self.print(&Item::OldMessage {
                     position,
                     offset,
                     format: magic,
                     bytes: size,
                 })?,
-                Entry::Bad { position, reason, .. } => self.problem(Some(position), reason)?,
+                Entry::Invalid { position, reason, .. } => self.print_problem(Some(position), reason)?,
             }
         }
         Ok(())
     }
 
-    fn batch(
+    fn dump_batch(
         &mut self,
         position: u64,
         header: &BatchHeader,
@@ -192,7 +192,7 @@ impl<W: Write> Dump<'_, W> {
     ) -> Result<(), ToolError> {
         let crc = verify_crc(bytes, header);
         let attributes = header.attributes;
-        self.item(&Item::Batch(Box::new(Batch {
+        self.print(&Item::Batch(Box::new(Batch {
             position,
             bytes: header.size(),
             base_offset: header.base_offset,
@@ -217,31 +217,31 @@ impl<W: Write> Dump<'_, W> {
             crc: if crc.is_ok() { "ok" } else { "wrong" }.to_owned(),
         })))?;
         if let Err(problem) = crc {
-            return self.problem(Some(position), problem.to_string());
+            return self.print_problem(Some(position), problem.to_string());
         }
         if !self.args.records && !self.args.decode {
             return Ok(());
         }
         let records = match Records::new(bytes, MAX_DECOMPRESSED_BYTES) {
             Ok(records) => records,
-            Err(problem) => return self.problem(Some(position), problem.to_string()),
+            Err(problem) => return self.print_problem(Some(position), problem.to_string()),
         };
         for record in records {
             let record = match record {
                 Ok(record) => record,
-                Err(problem) => return self.problem(Some(position), problem.to_string()),
+                Err(problem) => return self.print_problem(Some(position), problem.to_string()),
             };
             let text = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| Text::of(bytes));
             let decoded = match schema.filter(|_| !attributes.is_control()) {
                 Some(schema) => Some(schema.decode(record.offset, record.key.as_ref(), record.value.as_ref())),
-                None => attributes.is_control().then(|| control(record.key.as_deref())),
+                None => attributes.is_control().then(|| control_text(record.key.as_deref())),
             };
-            let stand_in = secrets::stand_in(record.key.as_deref(), record.value.as_deref());
-            let (value, decoded) = match stand_in.filter(|_| !self.args.show_secrets) {
-                Some(stand_in) => (Some(Text::of(secrets::HIDDEN.as_bytes())), decoded.and(Some(stand_in))),
+            let redacted = secrets::redact_record(record.key.as_deref(), record.value.as_deref());
+            let (value, decoded) = match redacted.filter(|_| !self.args.show_secrets) {
+                Some(redacted) => (Some(Text::of(secrets::HIDDEN.as_bytes())), decoded.and(Some(redacted))),
                 None => (text(&record.value), decoded),
             };
-            self.item(&Item::Record(Box::new(Record {
+            self.print(&Item::Record(Box::new(Record {
                 offset: record.offset,
                 timestamp: record.timestamp,
                 key: text(&record.key),
@@ -258,49 +258,49 @@ impl<W: Write> Dump<'_, W> {
         Ok(())
     }
 
-    fn offset_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
-        self.head(path, "offset index")?;
-        let bytes = self.small(path, MAX_SMALL_BYTES)?;
-        let view = match OffsetIndexView::new(base, without_reserve(&bytes, OFFSET_ENTRY)) {
+    fn dump_offset_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
+        self.print_header(path, "offset index")?;
+        let bytes = self.read_file(path, MAX_INDEX_BYTES)?;
+        let view = match OffsetIndexView::new(base, trim_padding(&bytes, OFFSET_ENTRY)) {
             Ok(view) => view,
-            Err(problem) => return self.problem(None, problem.to_string()),
+            Err(problem) => return self.print_problem(None, problem.to_string()),
         };
         for entry in view.iter() {
-            self.item(&Item::Offset {
+            self.print(&Item::Offset {
                 offset: entry.offset,
                 position: entry.position,
             })?;
         }
         let checked = view.sanity_check(u64::MAX);
-        checked.or_else(|problem| self.problem(None, problem.to_string()))
+        checked.or_else(|problem| self.print_problem(None, problem.to_string()))
     }
 
-    fn time_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
-        self.head(path, "time index")?;
-        let bytes = self.small(path, MAX_SMALL_BYTES)?;
-        let view = match TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)) {
+    fn dump_time_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
+        self.print_header(path, "time index")?;
+        let bytes = self.read_file(path, MAX_INDEX_BYTES)?;
+        let view = match TimeIndexView::new(base, trim_padding(&bytes, TIME_ENTRY)) {
             Ok(view) => view,
-            Err(problem) => return self.problem(None, problem.to_string()),
+            Err(problem) => return self.print_problem(None, problem.to_string()),
         };
         for entry in view.iter() {
-            self.item(&Item::Time {
+            self.print(&Item::Time {
                 timestamp: entry.timestamp,
                 offset: entry.offset,
             })?;
         }
         let checked = view.sanity_check(i64::MAX);
-        checked.or_else(|problem| self.problem(None, problem.to_string()))
+        checked.or_else(|problem| self.print_problem(None, problem.to_string()))
     }
 
-    fn transaction_index(&mut self, path: &Path) -> Result<(), ToolError> {
-        self.head(path, "transaction index")?;
-        let bytes = self.small(path, MAX_SMALL_BYTES)?;
-        let (entries, rest) = bytes.as_chunks::<TRANSACTION_ENTRY>();
+    fn dump_transaction_index(&mut self, path: &Path) -> Result<(), ToolError> {
+        self.print_header(path, "transaction index")?;
+        let bytes = self.read_file(path, MAX_INDEX_BYTES)?;
+        let (entries, rest) = bytes.as_chunks::<TXN_ENTRY_BYTES>();
         for entry in entries {
             // i16 version, then four i64.
             let (fields, _) = entry[2..].as_chunks::<8>();
-            let field = |place: usize| fields.get(place).map_or(-1, |field| i64::from_be_bytes(*field));
-            self.item(&Item::AbortedTransaction {
+            let field = |index: usize| fields.get(index).map_or(-1, |field| i64::from_be_bytes(*field));
+            self.print(&Item::AbortedTransaction {
                 producer_id: field(0),
                 first_offset: field(1),
                 last_offset: field(2),
@@ -309,18 +309,18 @@ impl<W: Write> Dump<'_, W> {
         }
         match rest.is_empty() {
             true => Ok(()),
-            false => self.problem(None, format!("{} trailing bytes are not a complete entry", rest.len())),
+            false => self.print_problem(None, format!("{} trailing bytes are not a complete entry", rest.len())),
         }
     }
 
-    fn snapshot(&mut self, path: &Path) -> Result<(), ToolError> {
-        self.head(path, "producer snapshot")?;
-        let states = match ProducerStates::decode_snapshot(&self.small(path, MAX_SMALL_BYTES)?, usize::MAX) {
+    fn dump_producer_snapshot(&mut self, path: &Path) -> Result<(), ToolError> {
+        self.print_header(path, "producer snapshot")?;
+        let states = match ProducerStates::decode_snapshot(&self.read_file(path, MAX_INDEX_BYTES)?, usize::MAX) {
             Ok(states) => states,
-            Err(problem) => return self.problem(None, problem.to_string()),
+            Err(problem) => return self.print_problem(None, problem.to_string()),
         };
         for (producer_id, entry) in states.iter() {
-            self.item(&Item::Producer {
+            self.print(&Item::Producer {
                 producer_id,
                 epoch: entry.epoch(),
                 last_sequence: entry.last_sequence(),
@@ -332,73 +332,74 @@ impl<W: Write> Dump<'_, W> {
         Ok(())
     }
 
-    fn leader_epochs(&mut self, path: &Path) -> Result<(), ToolError> {
-        self.head(path, "leader epochs")?;
-        match LeaderEpochs::decode(&self.small(path, MAX_SMALL_BYTES)?) {
+    fn dump_leader_epochs(&mut self, path: &Path) -> Result<(), ToolError> {
+        self.print_header(path, "leader epochs")?;
+        match LeaderEpochs::decode(&self.read_file(path, MAX_INDEX_BYTES)?) {
             Ok(epochs) => epochs.entries().iter().try_for_each(|entry| {
-                self.item(&Item::LeaderEpoch {
+                self.print(&Item::LeaderEpoch {
                     epoch: entry.epoch,
                     start_offset: entry.start_offset,
                 })
             }),
-            Err(problem) => self.problem(None, problem.to_string()),
+            Err(problem) => self.print_problem(None, problem.to_string()),
         }
     }
 
-    fn text(&mut self, path: &Path) -> Result<(), ToolError> {
-        self.head(path, "text")?;
-        let bytes = self.small(path, MAX_TEXT_BYTES)?;
+    fn dump_text(&mut self, path: &Path) -> Result<(), ToolError> {
+        self.print_header(path, "text")?;
+        let bytes = self.read_file(path, MAX_TEXT_BYTES)?;
         match std::str::from_utf8(&bytes) {
-            Ok(_) if secrets::is_secret_file(path) && !self.args.show_secrets => self.line(secrets::HIDDEN),
-            Ok(text) => text.lines().try_for_each(|line| self.line(line)),
-            Err(_) => self.line("binary file of unknown type"),
+            Ok(_) if secrets::is_secret_file(path) && !self.args.show_secrets => self.print_line(secrets::HIDDEN),
+            Ok(text) => text.lines().try_for_each(|line| self.print_line(line)),
+            Err(_) => self.print_line("binary file of unknown type"),
         }
     }
 
-    /// The batches that may be missing from their segments, by partition, with their positions in the ring's file.
-    fn ring(&mut self, path: &Path, name: RingName) -> Result<(), ToolError> {
-        self.head(path, "write-ahead ring")?;
-        let disk = self.disk_around(path)?;
+    /// Prints a write-ahead ring's batches, which may not be in their segments yet, by partition and with their
+    /// positions in the ring file.
+    fn dump_ring(&mut self, path: &Path, name: RingName) -> Result<(), ToolError> {
+        self.print_header(path, "write-ahead ring")?;
+        let disk = self.data_dir_disk(path)?;
         let path = std::path::absolute(path).unwrap_or_default();
         let dir = path.parent().unwrap_or(&path);
         let contents = match RingContents::read(&*disk, dir, name) {
             Ok(contents) => contents,
-            Err(problem) => return self.problem(None, problem.to_string()),
+            Err(problem) => return self.print_problem(None, problem.to_string()),
         };
         let topics = topic_names(&*disk, dir);
         for (group, batches) in &contents.batches {
             let topic = topics.get(&group.topic_id);
             let schema = topic.and_then(|topic| Schema::of(&format!("{topic}-{}", group.partition)));
             let schema = schema.filter(|_| self.args.decode);
-            self.item(&Item::RingPartition {
+            self.print(&Item::RingPartition {
                 topic: topic.cloned(),
                 topic_id: group.topic_id.to_string(),
                 partition: group.partition,
             })?;
             for (_, position, header, bytes) in batches.iter() {
-                self.batch(position, header, &bytes::Bytes::copy_from_slice(bytes), schema)?;
+                self.dump_batch(position, header, &bytes::Bytes::copy_from_slice(bytes), schema)?;
             }
         }
         match contents.corrupt_at {
-            Some(at) => self.problem(Some(at), "a durable frame cannot be read".to_owned()),
+            Some(at) => self.print_problem(Some(at), "a durable frame cannot be read".to_owned()),
             None => Ok(()),
         }
     }
 
-    fn journal(&mut self, dir: &Path) -> Result<(), ToolError> {
-        self.head(dir, "journal")?;
+    fn dump_journal(&mut self, dir: &Path) -> Result<(), ToolError> {
+        self.print_header(dir, "journal")?;
         let data_dir = dir.parent().unwrap_or(dir);
-        let recovered = match Journal::inspect(&*self.disk_around(dir)?, data_dir) {
+        let recovered = match Journal::inspect(&*self.data_dir_disk(dir)?, data_dir) {
             Ok(Some(recovered)) => recovered,
             Ok(None) => return Ok(()),
-            Err(problem) => return self.problem(None, problem.to_string()),
+            Err(problem) => return self.print_problem(None, problem.to_string()),
         };
-        self.line(match recovered.clean_shutdown {
+        self.print_line(match recovered.clean_shutdown {
             true => "the broker was shut down cleanly",
             false => "the broker was not shut down cleanly, or is running",
         })?;
         for (group, state) in &recovered.groups {
-            self.item(&Item::JournalGroup {
+            self.print(&Item::JournalGroup {
                 topic_id: group.topic_id.to_string(),
                 partition: group.partition,
                 term: state.hard_state.term,
@@ -417,20 +418,20 @@ impl<W: Write> Dump<'_, W> {
         Ok(())
     }
 
-    /// The disk that a file is read through.
-    fn disk_of(&mut self, path: &Path) -> Result<Arc<dyn Disk>, ToolError> {
+    /// Returns the disk to read a file through, which decrypts it if necessary.
+    fn disk_for_file(&mut self, path: &Path) -> Result<Arc<dyn Disk>, ToolError> {
         match path
             .file_name()
             .and_then(|name| name.to_str())
             .is_some_and(is_encrypted_name)
         {
-            true => self.disk_around(path),
+            true => self.data_dir_disk(path),
             false => Ok(Arc::new(RealDisk::to_read(MAX_DESCRIPTORS))),
         }
     }
 
-    /// The disk of the data directory in which something lies, be it in a directory of that.
-    fn disk_around(&mut self, path: &Path) -> Result<Arc<dyn Disk>, ToolError> {
+    /// Returns the disk of the data directory that contains `path`, one or two levels up.
+    fn data_dir_disk(&mut self, path: &Path) -> Result<Arc<dyn Disk>, ToolError> {
         let plain = Arc::new(RealDisk::to_read(MAX_DESCRIPTORS));
         let path = std::path::absolute(path).unwrap_or_default();
         let Some(dir) = path
@@ -451,8 +452,8 @@ impl<W: Write> Dump<'_, W> {
         Ok(disk)
     }
 
-    fn small(&mut self, path: &Path, limit: u64) -> Result<Vec<u8>, ToolError> {
-        let read = self.disk_of(path)?.open(path).and_then(|file| {
+    fn read_file(&mut self, path: &Path, limit: u64) -> Result<Vec<u8>, ToolError> {
+        let read = self.disk_for_file(path)?.open(path).and_then(|file| {
             let size = file.len()?;
             if size > limit {
                 let problem = format!("the file has {size} bytes, too large for its type");
@@ -464,25 +465,25 @@ impl<W: Write> Dump<'_, W> {
         read.map_err(|problem| ToolError::Failed(format!("cannot read {}: {problem}", path.display())))
     }
 
-    fn head(&mut self, path: &Path, kind: &'static str) -> Result<(), ToolError> {
+    fn print_header(&mut self, path: &Path, kind: &'static str) -> Result<(), ToolError> {
         let bytes = fs::metadata(path).map_or(0, |metadata| metadata.len());
-        self.item(&Item::File {
+        self.print(&Item::File {
             path: path.display().to_string(),
             kind,
             bytes,
         })
     }
 
-    fn problem(&mut self, position: Option<u64>, problem: String) -> Result<(), ToolError> {
+    fn print_problem(&mut self, position: Option<u64>, problem: String) -> Result<(), ToolError> {
         self.has_problem = true;
-        self.item(&Item::Problem { position, problem })
+        self.print(&Item::Problem { position, problem })
     }
 
-    fn line(&mut self, text: &str) -> Result<(), ToolError> {
-        self.item(&Item::Line { text: text.to_owned() })
+    fn print_line(&mut self, text: &str) -> Result<(), ToolError> {
+        self.print(&Item::Line { text: text.to_owned() })
     }
 
-    fn item(&mut self, item: &Item) -> Result<(), ToolError> {
+    fn print(&mut self, item: &Item) -> Result<(), ToolError> {
         let written = match self.args.output {
             DumpFormat::Text => writeln!(self.output, "{}", item.line()),
             DumpFormat::Json => {
@@ -498,7 +499,7 @@ impl<W: Write> Dump<'_, W> {
     }
 }
 
-/// The names of the topics that have a partition in a log directory, as far as they can be read.
+/// Maps topic ids to names for the partitions in a log directory, skipping unreadable ones.
 fn topic_names(disk: &dyn Disk, dir: &Path) -> BTreeMap<Uuid, String> {
     let entries = disk.list(dir).unwrap_or_default();
     let partitions = entries.iter().filter(|it| it.is_dir && is_partition_name(&it.name));
@@ -516,8 +517,7 @@ fn is_metadata_snapshot(name: &str) -> bool {
     name == "bootstrap.checkpoint" || numbers.is_some_and(|(offset, epoch)| is_number(offset) && is_number(epoch))
 }
 
-/// A marker of a transaction's end, or another control record.
-fn control(key: Option<&[u8]>) -> String {
+fn control_text(key: Option<&[u8]>) -> String {
     match key.and_then(|key| key.get(2..4)) {
         Some([0, 0]) => "abort marker".to_owned(),
         Some([0, 1]) => "commit marker".to_owned(),

@@ -1,4 +1,4 @@
-//! What a dump leaves out unless it is told otherwise: dumps are pasted into reports.
+//! Hides secrets in a dump unless `--show-secrets` is given, because dumps get pasted into bug reports.
 
 use std::path::Path;
 
@@ -8,22 +8,22 @@ use weir_config::is_secret;
 
 pub(super) const HIDDEN: &str = "(hidden: --show-secrets prints it)";
 
-/// Words in the names of files that may lie in a data directory, and are nobody's business.
+/// A file whose name contains one of these is treated as secret.
 const SECRET_NAMES: [&str; 5] = ["secret", "password", "key", ".pem", ".properties"];
-/// Kafka's file of a directory's ids.
-const HARMLESS: &str = "meta.properties";
+/// Exempt from `SECRET_NAMES`: it holds only ids.
+const KAFKA_META_FILE: &str = "meta.properties";
 
-/// What is said in the place of a record that has a secret. It goes by the bytes alone, since a file of the metadata may have been
-/// copied to anywhere.
-pub(super) fn stand_in(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<String> {
+/// Returns a redacted description if the record holds a secret. Decides by content, not by path, because a metadata
+/// segment may have been copied anywhere.
+pub(super) fn redact_record(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<String> {
     let value = value.filter(|_| key.is_none())?;
     if let Some(data @ SnapshotPart::Data(_)) = SnapshotPart::decode(value) {
-        // Any piece of a snapshot may have some.
+        // Any snapshot chunk may contain secrets.
         return Some(format!("{data:?}"));
     }
     let mut record = Record::decode(value).ok()?;
     match &mut record {
-        // Its `Debug` has neither salt nor keys.
+        // The `Debug` output omits the salt and keys.
         Record::UserScramCredential(_) => {}
         Record::Config(config) if is_secret(config) => *config.value.as_mut()? = HIDDEN.to_owned(),
         _ => return None,
@@ -31,8 +31,7 @@ pub(super) fn stand_in(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Strin
     Some(format!("{record:?}"))
 }
 
-/// Whether a file of text may hold a secret.
 pub(super) fn is_secret_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    name != HARMLESS && SECRET_NAMES.iter().any(|word| name.contains(word))
+    name != KAFKA_META_FILE && SECRET_NAMES.iter().any(|word| name.contains(word))
 }

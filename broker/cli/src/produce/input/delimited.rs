@@ -1,28 +1,27 @@
-//! A stream of bytes cut into pieces at a delimiter, or a text cut into lines.
+//! Splits a byte stream at a delimiter, or text into lines.
 
 use bytes::{Buf, Bytes, BytesMut};
 use files::split::RecordLimit;
 
 use crate::escapes::Delimiter;
 
-/// Pieces out of a stream of bytes.
 #[derive(Debug)]
-pub(super) struct Delimited {
+pub(super) struct Splitter {
     delimiter: Delimiter,
-    /// Lines of a text, which may end as on Windows. Else the pieces are what stands between the delimiters.
+    /// Line mode, which strips the `\r` of CRLF endings. Otherwise bytes are kept unchanged.
     is_text: bool,
     buffer: BytesMut,
-    /// Where the search for a delimiter goes on.
+    /// The buffer position at which the search for a delimiter resumes.
     searched: usize,
-    /// Delimiters so far.
+    /// The number of delimiters found so far.
     count: u64,
     limit: RecordLimit,
 }
 
-impl Delimited {
-    /// Lines where there is no delimiter.
+impl Splitter {
+    /// Splits into lines if `delimiter` is `None`.
     pub(super) fn new(delimiter: Option<Delimiter>, limit: RecordLimit) -> Self {
-        Delimited {
+        Splitter {
             is_text: delimiter.is_none(),
             delimiter: delimiter.unwrap_or_else(|| Delimiter(b"\n".to_vec())),
             buffer: BytesMut::new(),
@@ -32,7 +31,7 @@ impl Delimited {
         }
     }
 
-    /// Takes the next bytes, and gives the pieces that are whole.
+    /// Appends input, and returns the records that are now complete.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<Vec<Bytes>, String> {
         if self.buffer.len() > self.limit.bytes() {
             let record = format!("record {} of standard input", self.count + 1);
@@ -41,20 +40,20 @@ impl Delimited {
                 .exceeded(&record, "set the correct delimiter with --delimiter"));
         }
         self.limit.append(&mut self.buffer, bytes);
-        let mut pieces = Vec::new();
+        let mut records = Vec::new();
         while let Some(end) = self.delimiter.find(&self.buffer, self.searched) {
             let piece = self.buffer.split_to(end).freeze();
             self.buffer.advance(self.delimiter.0.len());
             self.searched = 0;
             self.count += 1;
-            pieces.push(self.trim(piece));
+            records.push(self.trim(piece));
         }
-        // The beginning of a delimiter may stand at the end.
+        // The buffer may end with a partial delimiter.
         self.searched = (self.buffer.len() + 1).saturating_sub(self.delimiter.0.len());
-        Ok(pieces)
+        Ok(records)
     }
 
-    /// What stands behind the last delimiter.
+    /// Returns the bytes after the last delimiter, if any.
     pub(super) fn finish(&mut self) -> Result<Option<Bytes>, String> {
         if self.buffer.is_empty() {
             return Ok(None);

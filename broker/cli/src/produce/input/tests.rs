@@ -3,7 +3,7 @@ use crate::escapes::delimiter;
 
 fn options() -> InputOptions {
     InputOptions {
-        form: InputFormat::Text,
+        format: InputFormat::Text,
         delimiter: None,
         key_delimiter: None,
         key: None,
@@ -14,10 +14,9 @@ fn options() -> InputOptions {
     }
 }
 
-/// A reader that gives one byte at a time.
-struct Drip<'a>(&'a [u8]);
+struct OneByteReader<'a>(&'a [u8]);
 
-impl Read for Drip<'_> {
+impl Read for OneByteReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let Some((first, rest)) = self.0.split_first() else {
             return Ok(0);
@@ -43,7 +42,7 @@ fn read_bytes(options: impl Fn() -> InputOptions, text: &[u8]) -> (Vec<NewRecord
         }
         (all, outcome)
     };
-    let (whole, dripped) = (run(&mut &*text), run(&mut Drip(text)));
+    let (whole, dripped) = (run(&mut &*text), run(&mut OneByteReader(text)));
     assert_eq!(whole, dripped);
     whole
 }
@@ -58,7 +57,7 @@ fn pairs(records: &[NewRecord]) -> Vec<(Option<&str>, Option<&str>)> {
 }
 
 #[test]
-fn lines_are_records_and_the_last_needs_no_end() {
+fn splits_lines_without_requiring_final_newline() {
     let (records, outcome) = read(options, "a\n\nb");
     assert_eq!(
         pairs(&records),
@@ -70,7 +69,7 @@ fn lines_are_records_and_the_last_needs_no_end() {
 }
 
 #[test]
-fn keys_headers_and_nulls() {
+fn applies_key_delimiter_headers_and_null_option() {
     let with = || InputOptions {
         delimiter: Some(delimiter("\\r\\n").unwrap()),
         key_delimiter: Some(delimiter("::").unwrap()),
@@ -97,9 +96,9 @@ fn keys_headers_and_nulls() {
 }
 
 #[test]
-fn json_lines_and_what_is_none() {
+fn parses_json_lines_until_invalid_record() {
     let json = || InputOptions {
-        form: InputFormat::Json,
+        format: InputFormat::Json,
         ..options()
     };
     let (records, outcome) = read(json, "{\"key\":\"a\",\"value\":null}\n\n{\"value\":\"b\"}\nno\n");
@@ -119,7 +118,7 @@ fn keyed() -> InputOptions {
 }
 
 #[test]
-fn lines_may_end_as_on_windows_where_no_delimiter_is_named() {
+fn strips_crlf_unless_delimiter_is_given() {
     let (records, _) = read(options, "a\r\n b\r\r\nc\r");
     assert_eq!(
         pairs(&records),
@@ -134,7 +133,7 @@ fn lines_may_end_as_on_windows_where_no_delimiter_is_named() {
 }
 
 #[test]
-fn a_text_is_read_as_notepad_and_powershell_save_it() {
+fn decodes_utf8_and_utf16_with_byte_order_mark() {
     let text = "\u{feff}k:ü\r\n\r\nl:😀\r\n";
     let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &utf_16] {
@@ -143,7 +142,7 @@ fn a_text_is_read_as_notepad_and_powershell_save_it() {
         assert_eq!(outcome, Ok(Vec::new()));
     }
     let json = || InputOptions {
-        form: InputFormat::Json,
+        format: InputFormat::Json,
         ..options()
     };
     let (records, _) = read(json, "\u{feff}{\"value\":\"a\"}\r\n");
@@ -151,7 +150,7 @@ fn a_text_is_read_as_notepad_and_powershell_save_it() {
 }
 
 #[test]
-fn what_may_be_meant_otherwise_is_told() {
+fn rejects_bare_cr_unmarked_utf16_and_quoted_delimiter() {
     let said = |text: &[u8]| read_bytes(keyed, text).1.unwrap_err();
     assert!(said(b"a:b\rc:d\r").contains("-D '\\r'"));
     assert!(said(b"a\0:\0").contains("UTF-16"));
@@ -162,7 +161,7 @@ fn what_may_be_meant_otherwise_is_told() {
             .unwrap_err()
             .starts_with("record 2 of standard input has the key delimiter inside quotes")
     );
-    // A value with quotes, and a key of JSON, are what they are.
+    // Quotes are ordinary characters unless they enclose the first delimiter.
     let (records, _) = read(keyed, "\"a\":\"b:c\"\n{\"d\":1}\n");
     assert_eq!(
         pairs(&records),
@@ -171,7 +170,7 @@ fn what_may_be_meant_otherwise_is_told() {
 }
 
 #[test]
-fn a_text_that_is_no_utf_8_is_sent_as_it_stands_with_a_note() {
+fn sends_invalid_utf8_unchanged_with_warning() {
     let (records, outcome) = read_bytes(options, b"a\nb\xfc\n");
     assert_eq!(records[1].value.as_deref(), Some(&b"b\xfc"[..]));
     let notes = outcome.unwrap();
@@ -182,9 +181,9 @@ fn a_text_that_is_no_utf_8_is_sent_as_it_stands_with_a_note() {
 }
 
 #[test]
-fn rows_of_a_spreadsheet_are_keys_and_values() {
+fn parses_csv_rows_as_key_and_value() {
     let csv = || InputOptions {
-        form: InputFormat::Csv,
+        format: InputFormat::Csv,
         ..options()
     };
     let long = "x".repeat(10_000);
@@ -207,9 +206,9 @@ fn rows_of_a_spreadsheet_are_keys_and_values() {
 }
 
 #[test]
-fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
+fn rejects_csv_with_unclosed_quote_or_ambiguous_separator() {
     let csv = || InputOptions {
-        form: InputFormat::Csv,
+        format: InputFormat::Csv,
         ..options()
     };
     let comma = || InputOptions {
@@ -240,7 +239,7 @@ fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
 }
 
 #[test]
-fn an_oversized_record_ends_the_input_with_its_position() {
+fn oversized_record_fails_with_its_position() {
     let limit = RecordLimit::for_topic(1 << 20);
     for (form, beginning, position) in [
         (InputFormat::Text, "a\n", "record 2"),
@@ -249,7 +248,13 @@ fn an_oversized_record_ends_the_input_with_its_position() {
     ] {
         let (sender, mut records) = mpsc::channel(1000);
         let mut rest = io::repeat(b'x').take(2 * limit.bytes() as u64);
-        let input = Input::new(InputOptions { form, ..options() }, limit);
+        let input = Input::new(
+            InputOptions {
+                format: form,
+                ..options()
+            },
+            limit,
+        );
         let problem = input.read(beginning.as_bytes().chain(&mut rest), &sender).unwrap_err();
         let expected = format!("{position} of standard input exceeds the limit of 16777216 bytes");
         assert!(problem.starts_with(&expected), "{problem}");
@@ -259,9 +264,9 @@ fn an_oversized_record_ends_the_input_with_its_position() {
 }
 
 #[test]
-fn a_quote_that_is_text_changes_no_record() {
+fn rejects_tsv_cell_with_ambiguous_quote() {
     let tsv = || InputOptions {
-        form: InputFormat::Csv,
+        format: InputFormat::Csv,
         key_delimiter: Some(delimiter("\\t").unwrap()),
         ..options()
     };
