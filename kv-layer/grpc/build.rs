@@ -1,7 +1,7 @@
-//! Makes the messages of `kv.proto`, without `protoc`.
+//! Generates the message types from `kv.proto`, without `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=kv.proto");
-    let described = protox::compile(["kv.proto"], ["."])?;
-    Ok(prost_build::Config::new().bytes(["."]).compile_fds(described)?)
+    let descriptors = protox::compile(["kv.proto"], ["."])?;
+    Ok(prost_build::Config::new().bytes(["."]).compile_fds(descriptors)?)
 }

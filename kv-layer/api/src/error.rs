@@ -25,7 +25,7 @@ impl ApiError {
         Error::Unavailable(reason.into()).into()
     }
 
-    /// Clients tell this from a missing row by the field `topic`.
+    /// The `topic` field lets clients distinguish a missing table from a missing row.
     pub fn no_table(name: &str) -> Self {
         ApiError::new(404, "not_found", format!("table '{name}' does not exist")).with("topic", name)
     }
@@ -50,7 +50,7 @@ impl ApiError {
         self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// The cause without the sentence around it, for use in another error.
+    /// The bare cause, without the surrounding message, for embedding in another error.
     pub fn reason(&self) -> &str {
         self.field(if self.fields.contains_key("reason") {
             "reason"
@@ -68,7 +68,7 @@ impl ApiError {
         error
     }
 
-    /// Whether another node has to serve the request, and this one has done nothing.
+    /// Whether the request must go to another node. It had no effect on this one.
     pub fn is_misdirected(&self) -> bool {
         self.status == 421
     }

@@ -28,7 +28,7 @@ pub use write::{Change, Key, Payload, RowChange, Write, ttl};
 /// Query parameters in their order. Values are bytes, because a key prefix need not be UTF-8.
 pub type Params = Vec<(String, Vec<u8>)>;
 
-/// A parameter that has to be text.
+/// Converts a parameter value that must be UTF-8.
 pub fn text(value: Vec<u8>) -> model::Result<String> {
     String::from_utf8(value).map_err(|_| model::Error::invalid("a query parameter is not valid UTF-8"))
 }

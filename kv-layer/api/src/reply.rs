@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::ApiError;
-use crate::transaction::revision;
+use crate::transaction::parse_revision;
 
 /// A page or a multi-get ends with the row that reaches this size. The client then requests the rest.
 pub const PAGE_BYTES: usize = 4 << 20;
@@ -21,18 +21,18 @@ pub enum Reply {
     Row(KvRow, Values),
     RowWritten(Revision),
     RowDeleted,
-    /// One entry per key, in order. The last keys may have none.
+    /// One entry per key, in order. May stop before the last key if the rows are large.
     Rows(Vec<Option<TimedRow>>, Values),
     Page(Page),
-    /// With a warning if the query cannot match.
+    /// The row count, and a warning if the query cannot match.
     Count(u64, Option<String>),
-    /// Likewise.
+    /// The query plan, and a warning if the query cannot match.
     Plan(String, Option<String>),
     /// Column names, and a JSON array with one array per group.
     Summary(Vec<String>, String),
     /// One result per write of a batch.
     Results(Vec<Result<Written, ApiError>>),
-    /// One revision per write of a transaction; none where there was nothing to delete.
+    /// One revision per write of a transaction; `None` for a delete of a missing row.
     Committed(Vec<Option<Revision>>),
     /// The table's value format and indexes.
     Defined(Values, Vec<String>),
@@ -193,11 +193,11 @@ impl Reply {
             JsonReply {
                 groups: Some(groups), ..
             } => Reply::Summary(json.columns, groups.get().to_owned()),
-            JsonReply { results: Some(all), .. } => Reply::Results(all.into_iter().map(written).collect()),
+            JsonReply { results: Some(all), .. } => Reply::Results(all.into_iter().map(parse_write_result).collect()),
             JsonReply {
                 revisions: Some(all), ..
             } => {
-                let revisions = all.iter().map(|text| text.as_deref().map(revision).transpose());
+                let revisions = all.iter().map(|text| text.as_deref().map(parse_revision).transpose());
                 Reply::Committed(revisions.collect::<Result<_>>()?)
             }
             JsonReply {
@@ -231,7 +231,7 @@ fn write_rows<'r>(
     text
 }
 
-fn written(fields: Map<String, Value>) -> Result<Written, ApiError> {
+fn parse_write_result(fields: Map<String, Value>) -> Result<Written, ApiError> {
     if fields.contains_key("error") {
         return Err(ApiError { status: 200, fields });
     }
@@ -239,13 +239,13 @@ fn written(fields: Map<String, Value>) -> Result<Written, ApiError> {
         revision: fields
             .get("revision")
             .and_then(Value::as_str)
-            .map(revision)
+            .map(parse_revision)
             .transpose()?,
         sum: fields.get("value").and_then(Value::as_i64),
     })
 }
 
-/// Tells a field that is `null` from one that is absent.
+/// Distinguishes a `null` field from an absent one.
 fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
     Option::deserialize(field).map(Some)
 }

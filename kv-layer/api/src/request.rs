@@ -1,4 +1,5 @@
-//! Typed requests. Large parts are reference-counted, so that a worker thread can have them while the request is kept for a retry.
+//! Typed requests. Large parts are reference-counted, so that they can be shared with a worker thread while the request
+//! is kept for a retry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub struct Table {
     pub keys: Option<String>,
     /// Indexes to add if they are missing, such as `city+age address.zip`.
     pub indexes: String,
-    /// The id of the topic to which this client has added them before. That topic may lack one on purpose.
+    /// The id of the topic on which this client has already created `indexes`. An index missing there may have been
+    /// dropped on purpose.
     pub given: Option<String>,
 }
 
@@ -92,9 +94,9 @@ pub fn reading(follower: bool, as_of: Option<&str>) -> Result<Reading> {
     match (follower, as_of) {
         (false, None) => Ok(Reading::Newest),
         (true, None) => Ok(Reading::Follower),
-        (false, Some(moment)) => match moment.parse::<Timestamp>() {
+        (false, Some(as_of)) => match as_of.parse::<Timestamp>() {
             Ok(time) => Ok(Reading::AsOf(AsOf::Time(time.as_millisecond()))),
-            Err(_) => moment.parse().map(Reading::AsOf),
+            Err(_) => as_of.parse().map(Reading::AsOf),
         },
         (true, Some(_)) => Err(Error::invalid(
             "follower and as_of cannot be combined: a lagging replica cannot serve a point-in-time read",

@@ -15,9 +15,9 @@ use serde_json::value::RawValue;
 
 use crate::{Key, Operation, Request, Search, Table, Transaction, Write, reading};
 
-/// The maximum size of a POST body. The rows that it writes can have 16 MiB.
+/// The maximum size of a POST body. The rows that it writes are limited to 16 MiB.
 pub const MAX_BODY_BYTES: usize = 24 << 20;
-/// The maximum number of rows that a request reads or writes, and of a page.
+/// The maximum number of rows per request and per page.
 pub const MAX_ROWS: usize = 10_000;
 const MAX_SEARCH_BYTES: usize = 1 << 20;
 
@@ -62,7 +62,7 @@ impl Request {
         let body: TableBody<'_> = serde_json::from_slice(body).map_err(|error| invalid(&error))?;
         let table = Table {
             name,
-            reading: reading(body.follower, body.as_of.map(|moment| moment.get().trim_matches('"')))?,
+            reading: reading(body.follower, body.as_of.map(|as_of| as_of.get().trim_matches('"')))?,
             values: body.values.as_deref().map_or(Ok(Values::default()), str::parse)?,
             keys: body.keys,
             indexes: body.indexes,
@@ -94,9 +94,9 @@ impl Request {
                 }
                 Operation::Batch(Arc::new(writes))
             }
-            (None, None, Some(find), None, None, None) => return table.search(search(find.get())?),
+            (None, None, Some(find), None, None, None) => return table.search(parse_search(find.get())?),
             (None, None, None, Some(group), None, None) => {
-                Operation::Group(group, body.confirm.map(|place| place.parse()).transpose()?)
+                Operation::Group(group, body.confirm.map(|position| position.parse()).transpose()?)
             }
             (None, None, None, None, Some(settings), None) => Operation::Alter(settings),
             (None, None, None, None, None, Some(index)) => Operation::DropIndex(index),
@@ -135,11 +135,11 @@ impl Request {
             }
             Operation::Batch(writes) => format!("\"writes\":{}", to_json(&**writes)),
             Operation::Search(search) => format!("\"find\":{{{}}}", search.json_fields()),
-            Operation::Group(group, place) => {
+            Operation::Group(group, position) => {
                 format!(
                     "\"group\":{},\"confirm\":{}",
                     json!(group),
-                    json!(place.as_ref().map(ToString::to_string))
+                    json!(position.as_ref().map(ToString::to_string))
                 )
             }
             Operation::Define => "\"get\":null".to_owned(),
@@ -157,13 +157,13 @@ impl Request {
         match table.reading {
             Reading::Newest => {}
             Reading::Follower => fields.push("\"follower\":true".to_owned()),
-            Reading::AsOf(moment) => fields.push(format!("\"as_of\":\"{moment}\"")),
+            Reading::AsOf(as_of) => fields.push(format!("\"as_of\":\"{as_of}\"")),
         }
         (path, Some(format!("{{{}}}", fields.join(",")).into()))
     }
 }
 
-fn search(find: &str) -> Result<Search> {
+fn parse_search(find: &str) -> Result<Search> {
     if find.len() > MAX_SEARCH_BYTES {
         let (what, limit) = ("the query".to_owned(), MAX_SEARCH_BYTES as u64);
         return Err(Error::TooLarge { what, limit });
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_request_is_close_to_that_of_its_body() {
+    fn request_size_approximates_body_size() {
         let long = "x".repeat(10_000);
         let table = |body: String| Request::from_table_json("t".into(), body.as_bytes());
         let commit = |body: String| Request::from_commit_json(body.as_bytes());
@@ -251,6 +251,6 @@ mod tests {
         let of = |condition| Search::of(model::Find::all(model::Condition::parse(condition, &[]).unwrap()));
         assert!(of("").is_unfiltered);
         assert!(!of("n = 1").is_unfiltered);
-        assert!(!search(r#"{"all":true}"#).unwrap().is_unfiltered);
+        assert!(!parse_search(r#"{"all":true}"#).unwrap().is_unfiltered);
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{Key, MAX_ROWS, PAGE_BYTES};
 
-/// The rows of a page if the query has no limit.
+/// The page size if the query has no limit.
 const DEFAULT_ROWS: usize = 1_000;
 
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub struct Search {
     pub seen: bool,
     /// Stream every row as it is stored, even if its value is invalid. Not forwarded: a JSON response cannot contain such a row.
     pub is_unfiltered: bool,
-    /// What the fields above were parsed from, to forward the query.
+    /// The original parameters, kept for forwarding the query.
     params: Vec<(String, String)>,
 }
 
@@ -72,7 +72,7 @@ impl Search {
                 "explain" => explain = is_set()?,
                 "seen" => seen = is_set()?,
                 "select" if select.is_some() => return Err(repeated()),
-                "select" => select = Some(selected(value)?),
+                "select" => select = Some(parse_select(value)?),
                 "sample" => sample = Some(value.parse().map_err(|_| invalid("a number of rows"))?),
                 "skip_invalid" => summary.skip_invalid = is_set()?,
                 name => match summary_columns(&mut summary, name)? {
@@ -155,7 +155,8 @@ impl Search {
         Self::parse(params, prefix)
     }
 
-    /// One page if `find` has an order, otherwise all rows. Its `key` and `in_key` are not forwarded.
+    /// Builds a query that returns one page if `find` has an order, and otherwise all rows. `find.key` and
+    /// `find.in_key` are not forwarded.
     pub fn of(mut find: Find) -> Self {
         let (condition, arguments) = find.condition.with_arguments();
         let mut params = vec![("where", condition), ("scan", find.scan.to_string())];
@@ -239,7 +240,7 @@ fn summary_columns<'s>(summary: &'s mut Summary, name: &str) -> Result<&'s mut V
     }
 }
 
-fn selected(value: &str) -> Result<Select> {
+fn parse_select(value: &str) -> Result<Select> {
     let field = |column: Column| match column.missing {
         model::Value::Null => Ok(column.field),
         _ => Err(Error::invalid(
@@ -253,7 +254,7 @@ fn selected(value: &str) -> Result<Select> {
         .map(Select)
 }
 
-/// Rejects a query on fields if the table's values have none.
+/// Rejects a query on fields if the table's values are opaque bytes.
 pub fn check_has_fields(values: Values) -> Result<()> {
     match values {
         Values::Json => Ok(()),

@@ -45,7 +45,7 @@ impl Chunk {
             }
             text.push(b'\n');
         }
-        // Only the length is charged to the memory budget while the client does not read.
+        // While the chunk waits for a slow client, the memory budget is charged its length, not its capacity.
         text.shrink_to_fit();
         text
     }
@@ -85,7 +85,7 @@ impl ChunkBuffer {
         self.0.extend_from_slice(piece);
         let Some(last) = self.0[from..]
             .windows(terminator.len())
-            .rposition(|it| it == terminator)
+            .rposition(|window| window == terminator)
         else {
             return Vec::new();
         };

@@ -35,10 +35,10 @@ pub struct Predicate {
     pub topic: String,
     /// The field `seen` of the query's response.
     seen: Vec<String>,
-    /// The revisions of the rows that it returned.
+    /// The revisions of the rows that the query returned.
     #[serde(default)]
     found: Vec<String>,
-    /// The cursor `next` of the response: later rows do not count.
+    /// The `next` cursor of the response. Rows after it cannot conflict.
     until: Option<String>,
     #[serde(flatten)]
     params: Map<String, Value>,
@@ -89,7 +89,7 @@ impl Transaction {
             .map(|write| (write.topic.as_deref().unwrap_or_default(), write))
     }
 
-    /// The table and key of every row that it uses. A query has no key.
+    /// The table and key of each read and write, and the table of each query.
     pub fn rows(&self) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
         let reads = self.reads.iter().map(|read| (&*read.topic, Some(&read.key.0[..])));
         let writes = self.written().map(|(topic, write)| (topic, Some(&write.key.0[..])));
@@ -101,7 +101,7 @@ impl Transaction {
 
 impl Read {
     pub fn revision(&self) -> Result<Option<Revision>> {
-        self.revision.as_deref().map(revision).transpose()
+        self.revision.as_deref().map(parse_revision).transpose()
     }
 }
 
@@ -120,7 +120,12 @@ impl Predicate {
                  aggregates",
             ));
         }
-        let revisions = |texts: &[String]| texts.iter().map(|text| revision(text)).collect::<Result<Vec<_>>>();
+        let revisions = |texts: &[String]| {
+            texts
+                .iter()
+                .map(|text| parse_revision(text))
+                .collect::<Result<Vec<_>>>()
+        };
         Ok(PredicateRead {
             find: search.find,
             until: self.until.as_deref().map(str::parse).transpose()?,
@@ -130,7 +135,7 @@ impl Predicate {
     }
 }
 
-pub(crate) fn revision(text: &str) -> Result<Revision> {
+pub(crate) fn parse_revision(text: &str) -> Result<Revision> {
     text.parse()
         .map_err(|error: model::NotARevision| Error::invalid(error.to_string()))
 }

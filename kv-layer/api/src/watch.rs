@@ -14,7 +14,7 @@ pub struct Watch {
     /// A row that does not match is reported as deleted.
     pub condition: Condition,
     pub in_key: KeyFields,
-    /// What the fields above were parsed from, to forward the watch.
+    /// The original parameters, kept for forwarding the watch.
     pub(crate) params: Params,
 }
 

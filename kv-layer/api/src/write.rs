@@ -26,7 +26,8 @@ enum JsonKey {
     Bytes { base64: String },
 }
 
-/// The field order is part of [`Transaction::to_json`](crate::Transaction::to_json).
+/// One unvalidated write. Do not reorder the fields: the output of
+/// [`Transaction::to_json`](crate::Transaction::to_json) must not change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Write {
@@ -136,8 +137,8 @@ impl Write {
     pub fn validate(&self, values: Values) -> Result<RowChange> {
         let key = self.key.0.clone();
         let change = match (&self.put, &self.bytes, &self.merge, self.add, self.touch, self.delete) {
-            (Some(value), None, None, None, false, false) => Change::Put(Some(value.stored(values)?)),
-            (None, Some(bytes), None, None, false, false) => Change::Put(Some(bytes.stored(Values::Bytes)?)),
+            (Some(value), None, None, None, false, false) => Change::Put(Some(value.to_stored(values)?)),
+            (None, Some(bytes), None, None, false, false) => Change::Put(Some(bytes.to_stored(Values::Bytes)?)),
             (None, None, Some(patch), None, false, false) => {
                 Change::Merge(Bytes::copy_from_slice(patch.get().as_bytes()))
             }
@@ -205,7 +206,7 @@ pub fn ttl(seconds: f64) -> Result<End> {
 }
 
 impl Payload {
-    fn stored(&self, values: Values) -> Result<Bytes> {
+    fn to_stored(&self, values: Values) -> Result<Bytes> {
         match (self, values) {
             (Payload::Json(json), Values::Json) => Ok(Bytes::copy_from_slice(json.get().as_bytes())),
             (Payload::Json(json), Values::Bytes) => {

@@ -7,28 +7,28 @@ use syn::punctuated::Punctuated;
 use syn::spanned::Spanned;
 use syn::{Attribute, Error, ExprPath, Ident, LitInt, LitStr, Meta, Result, Token, Type, parenthesized};
 
-/// What stands in `#[collection("users", index(city, age), unique(tenant, address.zip))]`.
+/// The arguments of `#[collection("users", index(city, age), unique(tenant, address.zip))]`.
 #[derive(Default)]
 pub(crate) struct Settings {
     pub(crate) topic: Option<LitStr>,
     pub(crate) indexes: Vec<Index>,
     pub(crate) version: Option<LitInt>,
-    /// The type of the version before.
+    /// The row type of the previous schema version.
     pub(crate) from: Option<Type>,
     pub(crate) before_write: Option<ExprPath>,
 }
 
-/// An index that was asked for.
+/// An index declared by an attribute.
 pub(crate) struct Index {
-    /// The path of each field, from the row inwards.
+    /// The path of each field, outermost name first.
     pub(crate) fields: Vec<Vec<Ident>>,
     pub(crate) unique: bool,
-    /// It is of the words in its one field.
+    /// Whether this is a full-text index, which has exactly one field.
     pub(crate) text: bool,
     pub(crate) span: Span,
 }
 
-/// One entry between the commas of `#[collection(…)]`.
+/// One argument of `#[collection(…)]`.
 enum Setting {
     Topic(LitStr),
     Index(Index),
@@ -38,8 +38,8 @@ enum Setting {
 }
 
 impl Settings {
-    /// Reads all `#[collection(…)]` among `attributes`.
-    pub(crate) fn of(attributes: &[Attribute]) -> Result<Self> {
+    /// Parses and merges all `#[collection(…)]` attributes.
+    pub(crate) fn from_attributes(attributes: &[Attribute]) -> Result<Self> {
         let mut settings = Self::default();
         for attribute in attributes
             .iter()
@@ -48,9 +48,9 @@ impl Settings {
             for setting in attribute.parse_args_with(Punctuated::<Setting, Token![,]>::parse_terminated)? {
                 match setting {
                     Setting::Index(index) => settings.indexes.push(index),
-                    Setting::Version(version) => once(&mut settings.version, version)?,
-                    Setting::From(older) => once(&mut settings.from, *older)?,
-                    Setting::BeforeWrite(function) => once(&mut settings.before_write, function)?,
+                    Setting::Version(version) => set_once(&mut settings.version, version)?,
+                    Setting::From(older) => set_once(&mut settings.from, *older)?,
+                    Setting::BeforeWrite(function) => set_once(&mut settings.before_write, function)?,
                     Setting::Topic(name) if settings.topic.is_some() => {
                         return Err(Error::new(name.span(), "duplicate topic name"));
                     }
@@ -78,7 +78,7 @@ impl Settings {
     }
 }
 
-fn once<V: Spanned>(setting: &mut Option<V>, value: V) -> Result<()> {
+fn set_once<V: Spanned>(setting: &mut Option<V>, value: V) -> Result<()> {
     let span = value.span();
     match setting.replace(value) {
         Some(_) => Err(Error::new(span, "duplicate setting")),
@@ -130,7 +130,7 @@ impl Parse for Setting {
     }
 }
 
-/// A field of the row, or of a part of it: `city`, `address.zip`.
+/// A path to a possibly nested field: `city`, `address.zip`.
 struct Path(Vec<Ident>);
 
 impl Parse for Path {
@@ -156,10 +156,10 @@ pub(crate) fn is_key(attributes: &[Attribute]) -> Result<bool> {
     }
 }
 
-/// The indexes that `#[index]`, `#[index(unique)]` and `#[index(text)]` ask for on the field `name`.
+/// The indexes that `#[index]`, `#[index(unique)]` and `#[index(text)]` declare on the field `name`.
 pub(crate) fn indexes_on(name: &Ident, attributes: &[Attribute]) -> Result<Vec<Index>> {
-    let asked = attributes.iter().filter(|attribute| attribute.path().is_ident("index"));
-    asked
+    let declared = attributes.iter().filter(|attribute| attribute.path().is_ident("index"));
+    declared
         .map(|attribute| {
             let (mut unique, mut text) = (false, false);
             if !matches!(attribute.meta, Meta::Path(_)) {
@@ -183,7 +183,7 @@ pub(crate) fn indexes_on(name: &Ident, attributes: &[Attribute]) -> Result<Vec<I
         .collect()
 }
 
-/// Kafka's rule for the names of topics, so that a wrong one is met here and not at the first write.
+/// Applies Kafka's rules for topic names, so that an invalid name fails at compile time instead of at the first write.
 pub(crate) fn check_topic(name: &str, span: Span) -> Result<()> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if (1..=249).contains(&name.len()) && name.bytes().all(legal) && name != "." && name != ".." {

@@ -1,5 +1,4 @@
-//! The code that `#[derive(Collection)]` writes: handles for the fields and, with a `#[key]`, what makes the struct a
-//! row.
+//! Code generation for `#[derive(Collection)]`: field handles and, if there is a `#[key]`, the `Row` implementation.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -9,32 +8,32 @@ use syn::{Data, DeriveInput, Error, ExprPath, Fields, FieldsNamed, Ident, Result
 use crate::attributes::{Index, Settings, check_topic};
 use crate::field::Field;
 use crate::operand::{Shape, is_option};
-use crate::serde::SerdeWords;
+use crate::serde::SerdeAttrs;
 
 pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
     let named = named_fields(input)?;
-    let serde = SerdeWords::of(&input.attrs);
+    let serde = SerdeAttrs::parse(&input.attrs);
     if serde.has(&["into", "transparent"]) {
         let reason = "serde stores this struct in another shape: derive `Collection` on the type that is stored";
         return Err(Error::new(input.ident.span(), reason));
     }
-    let settings = Settings::of(&input.attrs)?;
-    let rename_all = serde.text("rename_all");
+    let settings = Settings::from_attributes(&input.attrs)?;
+    let rename_all = serde.value("rename_all");
     let fields = named
         .named
         .iter()
-        .map(|field| Field::of(field, rename_all))
+        .map(|field| Field::parse(field, rename_all))
         .collect::<Result<Vec<_>>>()?;
     let keys: Vec<&Field> = fields.iter().filter(|field| field.key).collect();
 
-    let handles = handles(input, &fields, &serde);
+    let handles = expand_handles(input, &fields, &serde);
     let indexes: Vec<&Index> = fields
         .iter()
         .flat_map(|field| &field.indexes)
         .chain(&settings.indexes)
         .collect();
     let row = match (keys.is_empty(), &settings.topic) {
-        (false, _) => row(&input.ident, &keys, &settings, &indexes)?,
+        (false, _) => expand_row(&input.ident, &keys, &settings, &indexes)?,
         (true, None) if settings.version.is_some() || settings.before_write.is_some() => {
             let reason = "`version`, `from` and `before_write` belong to the type with the `#[key]`";
             return Err(Error::new(input.ident.span(), reason));
@@ -54,7 +53,7 @@ pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
             ));
         }
     };
-    let refused = refused(&indexes, &keys);
+    let refused = index_errors(&indexes, &keys);
     Ok(quote! {
         #refused
         #[doc(hidden)]
@@ -83,8 +82,8 @@ fn named_fields(input: &DeriveInput) -> Result<&FieldsNamed> {
     }
 }
 
-/// Refuses indexes that there cannot be. The rest of the code is written all the same, so that these are the only errors.
-fn refused(indexes: &[&Index], keys: &[&Field]) -> TokenStream {
+/// Emits a compile error for each index on a key field. The other code is still generated, to avoid follow-on errors.
+fn index_errors(indexes: &[&Index], keys: &[&Field]) -> TokenStream {
     let is_key = |path: &Vec<Ident>| keys.iter().any(|key| path[0] == *key.name);
     let reason = "a key field cannot be indexed, because stored rows may omit it: use `get`";
     let of_keys = indexes.iter().filter(|index| index.fields.iter().any(is_key));
@@ -93,23 +92,23 @@ fn refused(indexes: &[&Index], keys: &[&Field]) -> TokenStream {
         .collect()
 }
 
-/// The struct whose fields closures get: `city` of `find(|u| u.city.eq("Oslo"))`.
-fn handles(input: &DeriveInput, fields: &[Field], serde: &SerdeWords) -> TokenStream {
+/// Generates the struct of field handles that query closures receive: `u` in `find(|u| u.city.eq("Oslo"))`.
+fn expand_handles(input: &DeriveInput, fields: &[Field], serde: &SerdeAttrs) -> TokenStream {
     let (name, vis) = (&input.ident, &input.vis);
     let handles = format_ident!("FieldsOf{name}");
     let (mut declared, mut made, mut writers) = (Vec::new(), Vec::new(), Vec::new());
     for field in fields.iter().filter(|field| !field.hidden) {
-        let (field_name, whole, stored) = (field.name, field.whole, &field.stored[0]);
-        let (handle, operand) = match (&field.writer, &field.shape) {
-            (None, Shape::One(operand)) => (quote!(Field), quote!(#operand)),
+        let (field_name, whole, stored) = (field.name, field.ty, &field.serde_names[0]);
+        let (handle, operand) = match (&field.serializer, &field.shape) {
+            (None, Shape::Single(operand)) => (quote!(Field), quote!(#operand)),
             (None, Shape::List(operand)) => (quote!(List), quote!(#operand)),
             (Some(writer), _) => {
-                let written = field.written();
-                writers.push(write_by(writer, &written, whole));
+                let written = field.operand_name();
+                writers.push(expand_operand(writer, &written, whole));
                 (quote!(Field), quote!(#written))
             }
         };
-        let missing = missing(field, serde);
+        let missing = expand_default(field, serde);
         declared.push(quote!(pub #field_name: ::weir::__derive::#handle<__Row, #operand>));
         made.push(quote!(#field_name: ::weir::__derive::#handle::<__Row, #operand>::new(within, #stored)#missing));
     }
@@ -128,10 +127,10 @@ fn handles(input: &DeriveInput, fields: &[Field], serde: &SerdeWords) -> TokenSt
     }
 }
 
-/// What conditions take a field for that a stored row lacks, where serde reads it as its default.
-fn missing(field: &Field, of_struct: &SerdeWords) -> Option<TokenStream> {
-    let whole = field.whole;
-    let default = match (&field.default, of_struct.has(&["default"])) {
+/// Generates the `.or(…)` call that makes conditions use a field's serde default if a stored row lacks the field.
+fn expand_default(field: &Field, container: &SerdeAttrs) -> Option<TokenStream> {
+    let whole = field.ty;
+    let default = match (&field.default, container.has(&["default"])) {
         _ if is_option(whole) || matches!(field.shape, Shape::List(_)) => return None,
         (Some(Some(function)), _) => quote!(#function()),
         (Some(None), _) => quote!(<#whole as ::std::default::Default>::default()),
@@ -141,9 +140,9 @@ fn missing(field: &Field, of_struct: &SerdeWords) -> Option<TokenStream> {
         }
         (None, false) => return None,
     };
-    let value = match &field.writer {
+    let value = match &field.serializer {
         Some(_) => {
-            let written = field.written();
+            let written = field.operand_name();
             quote!(<#written as ::weir::__derive::Operand>::value(#default))
         }
         None => quote!(::weir::__derive::Value::of(&#default)),
@@ -151,8 +150,8 @@ fn missing(field: &Field, of_struct: &SerdeWords) -> Option<TokenStream> {
     Some(quote!(.or(|| #value)))
 }
 
-/// The operand `name` of a field whose values, of the type `whole`, the function `writer` writes.
-fn write_by(writer: &ExprPath, name: &Ident, whole: &Type) -> TokenStream {
+/// Generates the operand type `name` for a field of type `whole` that has the custom serializer `writer`.
+fn expand_operand(writer: &ExprPath, name: &Ident, whole: &Type) -> TokenStream {
     quote! {
         struct #name;
         impl ::weir::__derive::Operand for #name {
@@ -173,8 +172,8 @@ fn write_by(writer: &ExprPath, name: &Ident, whole: &Type) -> TokenStream {
     }
 }
 
-/// What makes the struct a row: its topic and its key.
-fn row(name: &Ident, keys: &[&Field], settings: &Settings, indexes: &[&Index]) -> Result<TokenStream> {
+/// Generates the `Row` implementation.
+fn expand_row(name: &Ident, keys: &[&Field], settings: &Settings, indexes: &[&Index]) -> Result<TokenStream> {
     let topic = match &settings.topic {
         Some(topic) => topic.value(),
         None => snake_case(&name.to_string()),
@@ -187,11 +186,11 @@ fn row(name: &Ident, keys: &[&Field], settings: &Settings, indexes: &[&Index]) -
         _ => (quote!((#(#arguments),*)), quote!((#(#names),*))),
     };
     let key_fields = keys.iter().map(|key| {
-        let (whole, stored) = (key.whole, &key.stored);
+        let (whole, stored) = (key.ty, &key.serde_names);
         quote!(::weir::__derive::KeyField::new::<#whole>(&[#(#stored),*]))
     });
-    let indexes = indexes_of_row(indexes);
-    let (versions, check) = versions(settings).unzip();
+    let indexes = expand_indexes(indexes);
+    let (versions, check) = expand_versions(settings).unzip();
     let before_write = settings.before_write.as_ref().map(|function| {
         quote! {
             const BEFORE_WRITE: ::std::option::Option<::weir::__derive::Tidy<Self>> = ::std::option::Option::Some(|__row| {
@@ -218,8 +217,8 @@ fn row(name: &Ident, keys: &[&Field], settings: &Settings, indexes: &[&Index]) -
     })
 }
 
-/// What a type that follows an older one has more, and the check that the other one is older.
-fn versions(settings: &Settings) -> Option<(TokenStream, TokenStream)> {
+/// Generates a versioned type's extra `Row` items, and a compile-time check that `from` names the previous version.
+fn expand_versions(settings: &Settings) -> Option<(TokenStream, TokenStream)> {
     let (version, older) = (settings.version.as_ref()?, settings.from.as_ref()?);
     let items = quote! {
         const STORED_VERSION: u32 = #version;
@@ -235,14 +234,14 @@ fn versions(settings: &Settings) -> Option<(TokenStream, TokenStream)> {
     Some((items, check))
 }
 
-/// The indexes that rows are looked up by. Their fields are named through the handles, so that a wrong name does not compile.
-fn indexes_of_row(indexes: &[&Index]) -> Option<TokenStream> {
+/// Generates `Row::indexes`. It accesses fields through the handles, so that a wrong name is a compile error.
+fn expand_indexes(indexes: &[&Index]) -> Option<TokenStream> {
     if indexes.is_empty() {
         return None;
     }
     let over = indexes.iter().map(|index| {
         if let ([path], true) = (&index.fields[..], index.text) {
-            // Only text has `matches`.
+            // Only string fields have `matches`, so this call checks the field's type.
             return quote!({
                 let _ = row #(.#path)*.matches("");
                 ::weir::__derive::Index::of_words(::weir::__derive::Indexed::over(row #(.#path)*))
@@ -263,7 +262,7 @@ fn indexes_of_row(indexes: &[&Index]) -> Option<TokenStream> {
     })
 }
 
-/// `UserAccount` as `user_account`, `HTTPRoute` as `http_route`.
+/// Converts `UserAccount` to `user_account`, and `HTTPRoute` to `http_route`.
 pub(crate) fn snake_case(name: &str) -> String {
     let letters: Vec<char> = name.chars().collect();
     let mut snake = String::with_capacity(name.len() + 4);

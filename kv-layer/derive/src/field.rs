@@ -1,4 +1,4 @@
-//! One field of the struct: its name in Rust, its place in a stored row, and what it is compared with.
+//! A parsed struct field: its Rust name, serialized names and operand type.
 
 use quote::format_ident;
 use syn::ext::IdentExt;
@@ -7,94 +7,94 @@ use syn::{Error, ExprPath, Ident, Result, Type};
 
 use crate::attributes::{Index, indexes_on, is_key};
 use crate::operand::{Operand, Shape, is_option};
-use crate::serde::{SerdeWords, renamed};
+use crate::serde::{SerdeAttrs, renamed};
 
 pub(crate) struct Field<'a> {
     pub(crate) name: &'a Ident,
-    pub(crate) whole: &'a Type,
-    /// Its name in a stored row, and behind it the names that serde reads, too.
-    pub(crate) stored: Vec<String>,
+    pub(crate) ty: &'a Type,
+    /// The serialized name, followed by its aliases.
+    pub(crate) serde_names: Vec<String>,
     pub(crate) key: bool,
     pub(crate) shape: Shape<'a>,
-    /// The function that writes its value, where that is not the type's own way.
-    pub(crate) writer: Option<ExprPath>,
-    /// Where serde makes it if a stored row lacks it: by this function, or by `Default`.
+    /// The custom serialization function, if any.
+    pub(crate) serializer: Option<ExprPath>,
+    /// Set if the field has `#[serde(default)]`. Holds the named function, or `None` for `Default::default`.
     pub(crate) default: Option<Option<ExprPath>>,
-    /// Whether a stored row has no place for it.
+    /// Whether serde skips or flattens the field, so that it cannot be queried.
     pub(crate) hidden: bool,
     pub(crate) indexes: Vec<Index>,
 }
 
 impl<'a> Field<'a> {
-    /// Reads a field of a struct whose fields serde renames by the rule `rename_all`.
-    pub(crate) fn of(field: &'a syn::Field, rename_all: Option<&str>) -> Result<Self> {
+    /// `rename_all` is the struct's serde renaming rule.
+    pub(crate) fn parse(field: &'a syn::Field, rename_all: Option<&str>) -> Result<Self> {
         let name = field
             .ident
             .as_ref()
             .ok_or_else(|| Error::new(field.span(), "expected a field with a name"))?;
-        let serde = SerdeWords::of(&field.attrs);
-        let stored = match serde.text("rename") {
+        let serde = SerdeAttrs::parse(&field.attrs);
+        let stored = match serde.value("rename") {
             Some(renamed) => renamed.to_owned(),
             None => renamed(&name.unraw().to_string(), rename_all),
         };
-        let read = Self {
+        let parsed = Self {
             name,
-            whole: &field.ty,
-            stored: std::iter::once(stored.as_str())
-                .chain(serde.texts("alias"))
+            ty: &field.ty,
+            serde_names: std::iter::once(stored.as_str())
+                .chain(serde.values("alias"))
                 .map(str::to_owned)
                 .collect(),
             key: is_key(&field.attrs)?,
             shape: Shape::of(&field.ty),
-            writer: writer(&serde, field)?,
+            serializer: serializer(&serde, field)?,
             default: default(&serde, field)?,
             hidden: serde.has(&["skip", "skip_serializing", "flatten"]),
             indexes: indexes_on(name, &field.attrs)?,
         };
-        if read.key {
-            read.check_key(&serde)?;
+        if parsed.key {
+            parsed.check_key(&serde)?;
         }
-        Ok(read)
+        Ok(parsed)
     }
 
-    fn check_key(&self, serde: &SerdeWords) -> Result<()> {
-        let refuse = |reason| Err(Error::new(self.whole.span(), reason));
-        if is_option(self.whole) {
-            return refuse("a key cannot be an `Option`");
+    fn check_key(&self, serde: &SerdeAttrs) -> Result<()> {
+        let reject = |reason| Err(Error::new(self.ty.span(), reason));
+        if is_option(self.ty) {
+            return reject("a key cannot be an `Option`");
         }
         if matches!(self.shape, Shape::List(_)) {
-            return refuse("a key must be a string, number or similar value, not a list");
+            return reject("a key must be a string, number or similar value, not a list");
         }
-        if self.hidden || self.writer.is_some() || serde.has(&["skip_deserializing", "deserialize_with"]) {
-            return refuse("a key must use its type's own serialization: remove `skip`, `flatten` or `with`");
+        if self.hidden || self.serializer.is_some() || serde.has(&["skip_deserializing", "deserialize_with"]) {
+            return reject("a key must use its type's own serialization: remove `skip`, `flatten` or `with`");
         }
         Ok(())
     }
 
-    /// What the field is compared with.
+    /// The operand type of the field, or of its elements if it is a list.
     pub(crate) fn operand(&self) -> &Operand<'a> {
         match &self.shape {
-            Shape::One(operand) | Shape::List(operand) => operand,
+            Shape::Single(operand) | Shape::List(operand) => operand,
         }
     }
 
-    /// The name of the type that stands for the values of a field with a [`writer`](Self::writer).
-    pub(crate) fn written(&self) -> Ident {
+    /// The name of the generated operand type for a field with a [`serializer`](Self::serializer).
+    pub(crate) fn operand_name(&self) -> Ident {
         format_ident!("Written_{}", self.name.unraw())
     }
 }
 
-fn default(serde: &SerdeWords, field: &syn::Field) -> Result<Option<Option<ExprPath>>> {
+fn default(serde: &SerdeAttrs, field: &syn::Field) -> Result<Option<Option<ExprPath>>> {
     if !serde.has(&["default"]) {
         return Ok(None);
     }
-    let function = serde.text("default").map(|function| parse(function, field));
+    let function = serde.value("default").map(|function| parse(function, field));
     function.transpose().map(Some)
 }
 
-/// What `serialize_with = "function"` or `with = "module"` name.
-fn writer(serde: &SerdeWords, field: &syn::Field) -> Result<Option<ExprPath>> {
-    let function = match (serde.text("serialize_with"), serde.text("with")) {
+/// The function named by `serialize_with = "function"` or `with = "module"`.
+fn serializer(serde: &SerdeAttrs, field: &syn::Field) -> Result<Option<ExprPath>> {
+    let function = match (serde.value("serialize_with"), serde.value("with")) {
         (Some(function), _) => function.to_owned(),
         (None, Some(module)) => format!("{module}::serialize"),
         (None, None) => return Ok(None),

@@ -1,18 +1,18 @@
-//! What a field is compared with, told from how its type is written: text with `&str`, a list with one element, an
-//! `Option<T>` like a `T`, all else with a value of its type.
+//! Infers a field's operand type in conditions from the syntax of its type: `&str` for strings, the element type for
+//! lists, that of `T` for `Option<T>`, and otherwise the type itself.
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
 use syn::{GenericArgument, PathArguments, PathSegment, Type};
 
-/// How a field can be compared.
+/// Whether a field is a single value or a list.
 pub(crate) enum Shape<'t> {
-    One(Operand<'t>),
-    /// A list, by its elements.
+    Single(Operand<'t>),
+    /// Holds the operand type of the elements.
     List(Operand<'t>),
 }
 
-/// What one value is compared with.
+/// The type that a value is compared with.
 pub(crate) enum Operand<'t> {
     Text,
     Value(&'t Type),
@@ -27,31 +27,31 @@ impl<'t> Shape<'t> {
             Type::Slice(slice) => Self::list_of(&slice.elem),
             Type::Path(path) => {
                 let Some(last) = path.path.segments.last() else {
-                    return Self::One(Operand::Value(whole));
+                    return Self::Single(Operand::Value(whole));
                 };
-                match (last.ident.to_string().as_str(), inner(last)) {
-                    ("String" | "str", _) => Self::One(Operand::Text),
+                match (last.ident.to_string().as_str(), first_type_arg(last)) {
+                    ("String" | "str", _) => Self::Single(Operand::Text),
                     ("Option" | "Box" | "Arc" | "Rc" | "Cow", Some(inner)) => Self::of(inner),
                     ("Vec" | "VecDeque" | "LinkedList" | "BinaryHeap" | "BTreeSet" | "HashSet", Some(element)) => {
                         Self::list_of(element)
                     }
-                    _ => Self::One(Operand::Value(whole)),
+                    _ => Self::Single(Operand::Value(whole)),
                 }
             }
-            _ => Self::One(Operand::Value(whole)),
+            _ => Self::Single(Operand::Value(whole)),
         }
     }
 
     fn list_of(element: &'t Type) -> Self {
         Self::List(match Self::of(element) {
-            Self::One(operand) => operand,
+            Self::Single(operand) => operand,
             Self::List(_) => Operand::Value(element),
         })
     }
 }
 
 /// The first type in angle brackets: `T` of `Option<T>`.
-fn inner(segment: &PathSegment) -> Option<&Type> {
+fn first_type_arg(segment: &PathSegment) -> Option<&Type> {
     let PathArguments::AngleBracketed(arguments) = &segment.arguments else {
         return None;
     };
@@ -61,7 +61,6 @@ fn inner(segment: &PathSegment) -> Option<&Type> {
     })
 }
 
-/// Whether a value of this type may be missing.
 pub(crate) fn is_option(whole: &Type) -> bool {
     match whole {
         Type::Group(group) => is_option(&group.elem),
@@ -71,7 +70,7 @@ pub(crate) fn is_option(whole: &Type) -> bool {
 }
 
 impl Operand<'_> {
-    /// The type by which it is handed over.
+    /// The type in which callers pass the operand.
     pub(crate) fn argument(&self) -> TokenStream {
         match self {
             Self::Text => quote!(&'a str),

@@ -1,61 +1,64 @@
-//! What `#[serde(…)]` says about the place of fields in a stored row. Only what is written counts: of
-//! `rename(serialize = "a", deserialize = "b")` the first.
+//! Reads the `#[serde(…)]` attributes that affect how fields are stored. Only serialization matters:
+//! `rename(serialize = "a", deserialize = "b")` yields `a`.
 //!
-//! Mistakes in these attributes are serde's to report, and are passed over here.
+//! Malformed attributes are ignored, because serde reports them.
 
 use syn::punctuated::Punctuated;
 use syn::{Attribute, Expr, ExprLit, Lit, Meta, MetaNameValue, Token};
 
-/// The words of all `#[serde(…)]` on one item, each with the text that it was given.
-pub(crate) struct SerdeWords(Vec<(String, Option<String>)>);
+/// The arguments of all `#[serde(…)]` attributes on one item, as names with optional string values.
+pub(crate) struct SerdeAttrs(Vec<(String, Option<String>)>);
 
-impl SerdeWords {
-    pub(crate) fn of(attributes: &[Attribute]) -> Self {
-        let mut words = Vec::new();
+impl SerdeAttrs {
+    pub(crate) fn parse(attributes: &[Attribute]) -> Self {
+        let mut args = Vec::new();
         for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("serde")) {
-            for meta in attribute.parse_args_with(Parts::parse_terminated).unwrap_or_default() {
-                let Some(word) = meta.path().get_ident().map(ToString::to_string) else {
+            for meta in attribute
+                .parse_args_with(MetaList::parse_terminated)
+                .unwrap_or_default()
+            {
+                let Some(name) = meta.path().get_ident().map(ToString::to_string) else {
                     continue;
                 };
                 match &meta {
-                    Meta::Path(_) => words.push((word, None)),
-                    Meta::NameValue(value) => words.push((word, text(value))),
+                    Meta::Path(_) => args.push((name, None)),
+                    Meta::NameValue(value) => args.push((name, string_literal(value))),
                     Meta::List(list) => {
-                        let parts = list.parse_args_with(Parts::parse_terminated).unwrap_or_default();
-                        let written = parts.iter().find_map(|part| match part {
-                            Meta::NameValue(value) if value.path.is_ident("serialize") => text(value),
+                        let parts = list.parse_args_with(MetaList::parse_terminated).unwrap_or_default();
+                        let serialized = parts.iter().find_map(|part| match part {
+                            Meta::NameValue(value) if value.path.is_ident("serialize") => string_literal(value),
                             _ => None,
                         });
-                        words.extend(written.map(|written| (word, Some(written))));
+                        args.extend(serialized.map(|serialized| (name, Some(serialized))));
                     }
                 }
             }
         }
-        Self(words)
+        Self(args)
     }
 
-    /// Whether one of `words` was said.
-    pub(crate) fn has(&self, words: &[&str]) -> bool {
-        self.0.iter().any(|(said, _)| words.contains(&said.as_str()))
+    /// Whether any of these arguments is present.
+    pub(crate) fn has(&self, names: &[&str]) -> bool {
+        self.0.iter().any(|(key, _)| names.contains(&key.as_str()))
     }
 
-    /// The texts that `word` was given.
-    pub(crate) fn texts(&self, word: &str) -> impl Iterator<Item = &str> {
+    /// All values of a repeatable argument.
+    pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> {
         self.0
             .iter()
-            .filter(move |(said, _)| said == word)
+            .filter(move |(key, _)| key == name)
             .filter_map(|(_, text)| text.as_deref())
     }
 
-    /// The text that `word` was given.
-    pub(crate) fn text(&self, word: &str) -> Option<&str> {
-        self.texts(word).next()
+    /// The first value of an argument.
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        self.values(name).next()
     }
 }
 
-type Parts = Punctuated<Meta, Token![,]>;
+type MetaList = Punctuated<Meta, Token![,]>;
 
-fn text(value: &MetaNameValue) -> Option<String> {
+fn string_literal(value: &MetaNameValue) -> Option<String> {
     match &value.value {
         Expr::Lit(ExprLit {
             lit: Lit::Str(text), ..
@@ -64,12 +67,12 @@ fn text(value: &MetaNameValue) -> Option<String> {
     }
 }
 
-/// The name that serde gives a field by `rename_all`. Fields are in snake case to begin with.
+/// Applies serde's `rename_all` rule to a field name in snake case.
 pub(crate) fn renamed(field: &str, rule: Option<&str>) -> String {
     match rule {
-        Some("PascalCase") => capitalised(field),
+        Some("PascalCase") => pascal_case(field),
         Some("camelCase") => {
-            let name = capitalised(field);
+            let name = pascal_case(field);
             let first = name.chars().next().map_or(0, char::len_utf8);
             name[..first].to_ascii_lowercase() + &name[first..]
         }
@@ -80,8 +83,8 @@ pub(crate) fn renamed(field: &str, rule: Option<&str>) -> String {
     }
 }
 
-/// `post_code` as `PostCode`.
-fn capitalised(field: &str) -> String {
+/// Converts `post_code` to `PostCode`.
+fn pascal_case(field: &str) -> String {
     let mut name = String::with_capacity(field.len());
     let mut begins = true;
     for letter in field.chars() {

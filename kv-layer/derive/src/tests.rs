@@ -1,11 +1,11 @@
-//! What the macro refuses, with the place that it points to. What it accepts is tested with the crate `weir`.
+//! The macro's compile errors and their spans. Valid input is tested in the `weir` crate.
 
 use syn::{DeriveInput, Error};
 
 use crate::expand::{expand, snake_case};
 use crate::serde::renamed;
 
-/// The error for `source`: the text that it points to, and what it says.
+/// Returns the source text that the error points to, and its message.
 fn error(source: &str) -> (String, String) {
     let input: DeriveInput = syn::parse_str(source).expect("the source is a struct or an enum");
     let error = expand(&input).expect_err(source);
@@ -13,22 +13,22 @@ fn error(source: &str) -> (String, String) {
 }
 
 #[track_caller]
-fn refuses(source: &str, place: &str, reason: &str) {
-    let (found, said) = error(source);
-    assert!(found == place && said.contains(reason), "'{found}': {said}");
+fn rejects(source: &str, span: &str, reason: &str) {
+    let (found, message) = error(source);
+    assert!(found == span && message.contains(reason), "'{found}': {message}");
 }
 
 #[test]
-fn a_wrong_shape_is_refused_with_the_right_one() {
-    refuses(
+fn rejects_unsupported_kinds_of_types() {
+    rejects(
         "enum Role { Admin }",
         "enum",
         "a row type must be a struct; an enum can be a field",
     );
-    refuses("struct User(#[key] String);", "User", "needs named fields");
-    refuses("struct User;", "User", "needs named fields");
-    refuses("struct User<T> { #[key] id: T }", "<T>", "cannot be generic");
-    refuses(
+    rejects("struct User(#[key] String);", "User", "needs named fields");
+    rejects("struct User;", "User", "needs named fields");
+    rejects("struct User<T> { #[key] id: T }", "<T>", "cannot be generic");
+    rejects(
         "#[serde(transparent)] struct User { #[key] id: String }",
         "User",
         "derive `Collection` on the type that is stored",
@@ -36,47 +36,47 @@ fn a_wrong_shape_is_refused_with_the_right_one() {
 }
 
 #[test]
-fn a_wrong_word_is_refused_with_the_right_ones() {
+fn rejects_invalid_attribute_arguments() {
     let words =
         "expected the topic's name in quotes, `index(…)`, `unique(…)`, `text(…)`, `version`, `from` or `before_write`";
-    refuses("#[collection(users)] struct User { #[key] id: String }", "users", words);
-    refuses(
+    rejects("#[collection(users)] struct User { #[key] id: String }", "users", words);
+    rejects(
         r#"#[collection("users", edition = 2)] struct User { #[key] id: String }"#,
         "edition",
         words,
     );
-    refuses(
+    rejects(
         "#[collection(version = 2)] struct User { #[key] id: String }",
         "2",
         "needs the previous version's type: add `from = UserV1`",
     );
-    refuses(
+    rejects(
         "#[collection(from = Old)] struct User { #[key] id: String }",
         "Old",
         "needs a version number: add `version = 2`",
     );
-    refuses(
+    rejects(
         "#[collection(before_write = tidy)] struct Address { zip: String }",
         "Address",
         "`version`, `from` and `before_write` belong to the type with the `#[key]`",
     );
-    refuses("#[collection(2)] struct User { #[key] id: String }", "2", words);
-    refuses(
+    rejects("#[collection(2)] struct User { #[key] id: String }", "2", words);
+    rejects(
         "#[collection(index())] struct User { #[key] id: String }",
         "index",
         "name the fields in parentheses",
     );
-    refuses(
+    rejects(
         r#"#[collection("a", "b")] struct User { #[key] id: String }"#,
         r#""b""#,
         "duplicate topic name",
     );
-    refuses(
+    rejects(
         "struct Address { #[index] zip: String }",
         "#[index]",
         "write it there, as in `index(address.zip)`",
     );
-    refuses(
+    rejects(
         "struct User { #[key] id: String, #[index(uniq)] email: String }",
         "uniq",
         "expected `#[index]`, `#[index(unique)]` or `#[index(text)]`",
@@ -84,16 +84,16 @@ fn a_wrong_word_is_refused_with_the_right_ones() {
 }
 
 #[test]
-fn a_topic_has_a_name_that_kafka_takes() {
+fn rejects_invalid_topic_names() {
     for name in ["", ".", "..", "my users", "straße", &"a".repeat(250)] {
         let source = format!(r#"#[collection("{name}")] struct User {{ #[key] id: String }}"#);
-        refuses(
+        rejects(
             &source,
             &format!(r#""{name}""#),
             "a topic name has 1 to 249 ASCII letters",
         );
     }
-    refuses(
+    rejects(
         "struct Größe { #[key] id: String }",
         "Größe",
         "set one with `#[collection(\"…\")]`",
@@ -101,42 +101,42 @@ fn a_topic_has_a_name_that_kafka_takes() {
 }
 
 #[test]
-fn a_key_is_one_value_that_each_row_has() {
-    refuses(
+fn rejects_missing_or_invalid_keys() {
+    rejects(
         r#"#[collection("users")] struct User { id: String }"#,
         r#""users""#,
         "add `#[key]` to a field",
     );
-    refuses(
+    rejects(
         "struct User { #[key(first)] id: String }",
         "#[key(first)]",
         "`#[key]` takes no arguments",
     );
-    refuses(
+    rejects(
         "struct User { #[key] #[key] id: String }",
         "#[key]",
         "duplicate `#[key]`",
     );
-    refuses(
+    rejects(
         "struct User { #[key] id: Option<String> }",
         "Option<String>",
         "cannot be an `Option`",
     );
-    refuses("struct User { #[key] id: Vec<String> }", "Vec<String>", "not a list");
-    refuses(
+    rejects("struct User { #[key] id: Vec<String> }", "Vec<String>", "not a list");
+    rejects(
         "struct User { #[key] #[serde(skip)] id: String }",
         "String",
         "a key must use its type's own serialization",
     );
-    refuses(
+    rejects(
         r#"struct User { #[key] #[serde(with = "hex")] id: Id }"#,
         "Id",
         "a key must use its type's own serialization",
     );
 }
 
-/// All errors that the code for `source` ends in.
-fn later(source: &str) -> Vec<String> {
+/// The messages of all `compile_error!` calls in the generated code.
+fn compile_errors(source: &str) -> Vec<String> {
     let input: DeriveInput = syn::parse_str(source).expect("the source is a struct");
     let code = expand(&input).unwrap_or_else(Error::into_compile_error).to_string();
     assert!(
@@ -150,15 +150,15 @@ fn later(source: &str) -> Vec<String> {
 }
 
 #[test]
-fn some_indexes_are_refused() {
+fn rejects_indexes_on_key_fields() {
     let key = "a key field cannot be indexed, because stored rows may omit it: use `get`";
-    assert_eq!(later("struct User { #[key] #[index] id: String }"), [key]);
+    assert_eq!(compile_errors("struct User { #[key] #[index] id: String }"), [key]);
     assert_eq!(
-        later("#[collection(index(city, id))] struct User { #[key] id: String, city: String }"),
+        compile_errors("#[collection(index(city, id))] struct User { #[key] id: String, city: String }"),
         [key]
     );
     assert_eq!(
-        later("struct User { #[key] id: String, #[index(unique)] email: String }"),
+        compile_errors("struct User { #[key] id: String, #[index(unique)] email: String }"),
         [""; 0]
     );
 }
@@ -176,7 +176,7 @@ fn indexes_name_fields_by_their_handles() {
 }
 
 #[test]
-fn names_are_those_of_serde() {
+fn rename_all_matches_serde() {
     for (rule, name) in [
         (None, "post_code"),
         (Some("lowercase"), "post_code"),
@@ -194,7 +194,7 @@ fn names_are_those_of_serde() {
 }
 
 #[test]
-fn a_type_names_its_topic() {
+fn default_topic_is_type_name_in_snake_case() {
     for (name, topic) in [
         ("User", "user"),
         ("UserAccount", "user_account"),

@@ -14,7 +14,7 @@ const MAX_QUERY_BYTES: usize = 1 << 20;
 /// The maximum length of a topic name.
 const MAX_NAME: usize = 249;
 
-/// What the service does: see `kv.proto`.
+/// The service's RPC methods, documented in `kv.proto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
     Get,
@@ -29,7 +29,7 @@ pub enum Method {
 }
 
 impl Method {
-    /// The one that a path names.
+    /// Parses the method from a request path.
     pub fn of(path: &str) -> Result<Self> {
         Ok(match path.strip_prefix("/weir.kv.v1.Kv/") {
             Some("Get") => Method::Get,
@@ -55,9 +55,9 @@ pub type Decoded = (Request, Answer);
 /// How the reply to a request is encoded.
 #[derive(Debug)]
 pub enum Answer {
-    /// At once.
+    /// Encodes a complete reply.
     Whole(Reply),
-    /// As a stream.
+    /// Encodes a stream of rows or watch events.
     Lines(Lines),
 }
 
@@ -66,8 +66,8 @@ impl Answer {
     pub fn status(&self, error: ApiError) -> Status {
         let is_existing_row = error.field("error") == "exists" && error.field("index").is_empty();
         match self {
-            // The client did not require the row to be absent: it was absent when read, and has been written since.
-            Answer::Whole(Reply(Kind::Commit { missed })) if is_existing_row && missed.contains(error.field("key")) => {
+            // The row was absent when read and has been created since. That is a conflict, not a failed precondition.
+            Answer::Whole(Reply(Kind::Commit { absent })) if is_existing_row && absent.contains(error.field("key")) => {
                 conflict(error.field("key"))
             }
             _ => status(error),

@@ -1,4 +1,5 @@
-//! Decodes transactions. A transaction names each row once, so a row that is both read and written becomes a conditional write.
+//! Decodes transactions. Each row may appear only once, so a row that is both read and written becomes a conditional
+//! write.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,7 +18,8 @@ use crate::{Answer, Decoded, Result, frame, write};
 
 const MAX_SEARCHES: usize = 1_000;
 
-/// The opaque token that a client passes from a Find to a Commit, at any node and of any release: the predicate as JSON, and the rows.
+/// The opaque token that a client passes from Find to Commit: the predicate as JSON, and the rows read. Any node of any
+/// release must be able to decode it.
 pub(crate) fn search_token(predicate: String, table: &str, rows: &[Row]) -> Bytes {
     let read = |row: &Row| RowRead {
         table: String::new(),
@@ -38,14 +40,14 @@ pub(crate) fn decode(request: CommitRequest) -> Result<Decoded> {
             "a transaction can have at most {MAX_SEARCHES} searches"
         )));
     }
-    let mut reads = Reads::default();
+    let mut reads = ReadSet::default();
     for row in request.reads {
         reads.add(&row.table, row.key, row.revision)?;
     }
-    let searches = request.searches.into_iter().map(|token| reads.add_found(token));
+    let searches = request.searches.into_iter().map(|token| reads.add_token(token));
     let searches = Some(searches.collect::<Result<_>>()?);
-    let missed = reads.0.iter().filter(|(_, revision)| revision.is_empty());
-    let missed = missed.map(|((_, key), _)| text(key)).collect();
+    let absent = reads.0.iter().filter(|(_, revision)| revision.is_empty());
+    let absent = absent.map(|((_, key), _)| text(key)).collect();
     let mut writes = Vec::new();
     for mut row in request.writes {
         if matches!(row.change, Some(Change::Touch(_))) {
@@ -54,11 +56,11 @@ pub(crate) fn decode(request: CommitRequest) -> Result<Decoded> {
             ));
         }
         if let Some(revision) = reads.0.remove(&(row.table.clone(), row.key.clone())) {
-            row.only_if = Some(as_read(&row, revision)?);
+            row.only_if = Some(precondition(&row, revision)?);
         }
         let topic = table(&row.table)?.name;
         let mut write = write::row(row)?;
-        // A transaction has no `bytes`.
+        // Transactions do not accept `bytes`, so send binary values in `put`.
         (write.topic, write.put) = (Some(topic), write.put.or(write.bytes.take()));
         writes.push(write);
     }
@@ -73,14 +75,14 @@ pub(crate) fn decode(request: CommitRequest) -> Result<Decoded> {
         searches,
         writes,
     }));
-    Ok((request, Answer::Whole(Reply(Kind::Commit { missed }))))
+    Ok((request, Answer::Whole(Reply(Kind::Commit { absent }))))
 }
 
 /// Revisions by table and key; empty if the row did not exist.
 #[derive(Default)]
-struct Reads(BTreeMap<(String, Bytes), String>);
+struct ReadSet(BTreeMap<(String, Bytes), String>);
 
-impl Reads {
+impl ReadSet {
     fn add(&mut self, name: &str, key: Bytes, revision: String) -> Result<()> {
         match self.0.entry((table(name)?.name, key)) {
             Entry::Vacant(entry) => _ = entry.insert(revision),
@@ -91,7 +93,7 @@ impl Reads {
     }
 
     /// Adds the rows of a [`search_token`], and returns its predicate.
-    fn add_found(&mut self, token: Bytes) -> Result<Predicate> {
+    fn add_token(&mut self, token: Bytes) -> Result<Predicate> {
         let malformed = || invalid("each of searches must be the unchanged field search of a FindReply");
         let token: CommitRequest = frame::decode(token).map_err(|_| malformed())?;
         let texts: Vec<_> = token.searches.iter().map(|text| str::from_utf8(text)).collect();
@@ -106,7 +108,7 @@ impl Reads {
 }
 
 /// The precondition of a write whose row was read at this revision.
-fn as_read(write: &RowWrite, revision: String) -> Result<OnlyIf> {
+fn precondition(write: &RowWrite, revision: String) -> Result<OnlyIf> {
     match (&write.only_if, revision.is_empty()) {
         (None | Some(OnlyIf::Absent(true)), true) => Ok(OnlyIf::Absent(true)),
         (None | Some(OnlyIf::Present(true)), false) => Ok(OnlyIf::Revision(revision)),

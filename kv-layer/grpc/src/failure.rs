@@ -78,13 +78,13 @@ impl From<Failure> for Status {
     fn from(mut failure: Failure) -> Self {
         let mut message = std::mem::take(&mut failure.message);
         if message.len() > MAX_TEXT {
-            // What to do stands at its end.
+            // Cut out the middle, because the end of a message says how to fix the error.
             let begin = message.floor_char_boundary(MAX_TEXT / 2);
             let end = message.ceil_char_boundary(message.len() - MAX_TEXT / 2);
             message.replace_range(begin..end, "…");
         }
         for text in [&mut failure.key, &mut failure.index, &mut failure.field] {
-            // A part of a name would be another name.
+            // Omit an overlong name; a truncated one could be mistaken for a different name.
             if text.len() > MAX_TEXT {
                 text.clear();
             }

@@ -17,7 +17,7 @@ use crate::{Answer, Decoded, Result, commit};
 const MAX_URL_BYTES: usize = 60 << 10;
 
 /// Parses a query with further parameters. In protobuf, an empty string means "not set".
-fn search(query: &Query, more: &[(&str, &str)]) -> Result<Search> {
+fn search(query: &Query, extra: &[(&str, &str)]) -> Result<Search> {
     let common = [
         ("where", &*query.r#where),
         ("key", &query.key_fields),
@@ -25,15 +25,15 @@ fn search(query: &Query, more: &[(&str, &str)]) -> Result<Search> {
     ];
     let params = common
         .into_iter()
-        .chain(more.iter().copied())
+        .chain(extra.iter().copied())
         .filter(|(_, value)| !value.is_empty());
     let params = params.chain(query.args.iter().map(|arg| ("arg", arg.as_str())));
     let params = params.map(|(name, value)| (name.to_owned(), value.to_owned()));
     Search::parse(params.collect(), query.prefix.to_vec()).map_err(status)
 }
 
-fn request(query: &Query, more: &[(&str, &str)]) -> Result<Request> {
-    table(&query.table)?.search(search(query, more)?).map_err(status)
+fn request(query: &Query, extra: &[(&str, &str)]) -> Result<Request> {
+    table(&query.table)?.search(search(query, extra)?).map_err(status)
 }
 
 fn flag(is_set: bool) -> &'static str {
@@ -68,7 +68,7 @@ pub(crate) fn watch(watch: WatchRequest) -> Result<Decoded> {
     params.extend((!query.key_fields.is_empty()).then_some(("key", query.key_fields.as_bytes())));
     match &watch.start {
         Some(Start::Current(true)) => params.push(("current", &[])),
-        Some(Start::After(place)) => params.push(("from", place.as_bytes())),
+        Some(Start::After(cursor)) => params.push(("from", cursor.as_bytes())),
         Some(Start::Current(false)) | None => {}
     }
     let escaped = |value: &[u8]| value.len() + 2 * value.iter().filter(|byte| !byte.is_ascii_alphanumeric()).count();
@@ -91,8 +91,8 @@ pub(crate) fn watch(watch: WatchRequest) -> Result<Decoded> {
 pub(crate) fn rows(mut find: FindRequest) -> Result<Decoded> {
     let query = find.query.take().unwrap_or_default();
     if !find.any_order {
-        let left = (find.limit > 0).then_some(find.limit);
-        return Pages { query, find, left }.next();
+        let remaining = (find.limit > 0).then_some(find.limit);
+        return Pages { query, find, remaining }.next();
     }
     if find.for_commit || !find.order.is_empty() || !find.after.is_empty() {
         return Err(invalid("any_order cannot be combined with order, after or for_commit"));
@@ -110,10 +110,10 @@ pub(crate) fn rows(mut find: FindRequest) -> Result<Decoded> {
 #[derive(Debug)]
 pub(crate) struct Pages {
     query: Query,
-    /// Its `after` is the cursor of the current page.
+    /// `find.after` is the cursor of the current page.
     find: FindRequest,
-    /// Rows still wanted; `None` for all.
-    left: Option<u64>,
+    /// Rows left before the limit; `None` without a limit.
+    remaining: Option<u64>,
 }
 
 impl Pages {
@@ -125,7 +125,7 @@ impl Pages {
             for_commit,
             ..
         } = &self.find;
-        let limit = self.left.unwrap_or(u64::MAX).min(MAX_ROWS as u64).to_string();
+        let limit = self.remaining.unwrap_or(u64::MAX).min(MAX_ROWS as u64).to_string();
         let params = [
             ("order", &**order),
             ("after", after),
@@ -146,7 +146,9 @@ impl Pages {
             .into_iter()
             .map(|row| reply::row(row, None, page.values))
             .collect();
-        self.left = self.left.map(|left| left.saturating_sub(rows.len() as u64));
+        self.remaining = self
+            .remaining
+            .map(|remaining| remaining.saturating_sub(rows.len() as u64));
         let search = page
             .seen
             .map(|(seen, _)| self.token(&rows, page.next.as_deref(), &seen));
@@ -157,7 +159,7 @@ impl Pages {
             search: search.transpose()?.unwrap_or_default(),
         };
         messages.push(&last);
-        let Some(after) = page.next.filter(|_| self.left != Some(0)) else {
+        let Some(after) = page.next.filter(|_| self.remaining != Some(0)) else {
             return Ok((messages, None));
         };
         self.find.after = after;

@@ -1,4 +1,4 @@
-//! Messages in a body: each behind a byte that says whether it is compressed, and four with its length.
+//! gRPC message framing: a compression flag (1 byte) and a length (4 bytes) precede each message.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
@@ -8,29 +8,30 @@ use tonic::Code;
 use crate::Result;
 use crate::failure::{failed, invalid, too_large};
 
-/// The most bytes of a request: those that a transaction may write, and some for its keys.
+/// Maximum request size: a transaction's write limit, plus space for its keys.
 pub const MAX_BYTES: usize = 17 << 20;
-/// Messages are sent together up to so many bytes.
+/// Outgoing messages are batched into buffers of up to this size.
 pub const PIECE_BYTES: usize = 64 << 10;
-/// The most fields of a message: more than any that is served has. An empty one takes two bytes, and a hundred times that once it is read.
+/// Maximum number of fields in a message, above what any valid request has. An empty field takes 2 bytes on the wire
+/// but about 200 when decoded.
 const MAX_FIELDS: usize = 32 << 10;
-/// The field of a search that has its query, the only message in another one that has a list.
-const QUERY: u32 = 1;
-const PREFIX: usize = 5;
+/// The field number of a request's `Query`, the only nested message with a repeated field.
+const QUERY_TAG: u32 = 1;
+const HEADER_LEN: usize = 5;
 
-/// The one message of a request's body, which has so many bytes at most.
-pub(crate) fn read<M: Message + Default>(body: Bytes, most: usize) -> Result<M> {
-    decode(only_message(body, most)?)
+/// Decodes the single message in a request body.
+pub(crate) fn read<M: Message + Default>(body: Bytes, max_bytes: usize) -> Result<M> {
+    decode(unframe(body, max_bytes)?)
 }
 
-/// The same for one with a query in it, whose fields count too.
-pub(crate) fn read_search<M: Message + Default>(body: Bytes, most: usize) -> Result<M> {
-    decode_with(only_message(body, most)?, Some(QUERY))
+/// Like [`read`], but also counts the fields of the nested query against the limit.
+pub(crate) fn read_search<M: Message + Default>(body: Bytes, max_bytes: usize) -> Result<M> {
+    decode_with(unframe(body, max_bytes)?, Some(QUERY_TAG))
 }
 
-fn only_message(mut body: Bytes, most: usize) -> Result<Bytes> {
+fn unframe(mut body: Bytes, max_bytes: usize) -> Result<Bytes> {
     let not_one = || invalid("a call must have exactly one complete message");
-    if body.len() < PREFIX {
+    if body.len() < HEADER_LEN {
         return Err(not_one());
     }
     if body.get_u8() != 0 {
@@ -40,31 +41,31 @@ fn only_message(mut body: Bytes, most: usize) -> Result<Bytes> {
     if body.get_u32() as usize != body.len() {
         return Err(not_one());
     }
-    if body.len() > most {
-        return Err(too_large(&format!("the request exceeds {most} bytes")));
+    if body.len() > max_bytes {
+        return Err(too_large(&format!("the request exceeds {max_bytes} bytes")));
     }
     Ok(body)
 }
 
-/// A message, unless it has too many fields.
+/// Decodes a message, rejecting it if it has too many fields.
 pub(crate) fn decode<M: Message + Default>(body: Bytes) -> Result<M> {
     decode_with(body, None)
 }
 
 fn decode_with<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<M> {
-    let unreadable = |error| {
+    let malformed = |error| {
         invalid(&format!(
             "the message does not match the schema (`weir proto`): {error}"
         ))
     };
-    if fields(&body, inner).map_err(unreadable)? > MAX_FIELDS {
+    if count_fields(&body, inner).map_err(malformed)? > MAX_FIELDS {
         return Err(invalid("a request can have 10000 rows at most, and a query 32000 args"));
     }
-    M::decode(body).map_err(unreadable)
+    M::decode(body).map_err(malformed)
 }
 
-/// Counts those of a message, with those of the one in its field `inner`, until they are too many.
-fn fields(mut rest: &[u8], inner: Option<u32>) -> Result<usize, DecodeError> {
+/// Counts a message's fields, including those nested in field `inner`. Stops after exceeding [`MAX_FIELDS`].
+fn count_fields(mut rest: &[u8], inner: Option<u32>) -> Result<usize, DecodeError> {
     let mut count = 0;
     while !rest.is_empty() && count <= MAX_FIELDS {
         let (tag, kind) = decode_key(&mut rest)?;
@@ -74,13 +75,13 @@ fn fields(mut rest: &[u8], inner: Option<u32>) -> Result<usize, DecodeError> {
         if Some(tag) == inner && kind == WireType::LengthDelimited {
             let mut field = &whole[..whole.len() - rest.len()];
             decode_varint(&mut field)?;
-            count += fields(field, None)?;
+            count += count_fields(field, None)?;
         }
     }
     Ok(count)
 }
 
-/// What is to be sent, in pieces of whole messages. One that is larger than [`PIECE_BYTES`] has a single message.
+/// Framed outgoing messages, batched into buffers. A buffer exceeds [`PIECE_BYTES`] only if it holds a single message.
 #[derive(Debug, Default)]
 pub struct Messages(Vec<Vec<u8>>);
 
@@ -93,21 +94,21 @@ impl Messages {
 
     pub(crate) fn push(&mut self, message: &impl Message) {
         let length = message.encoded_len();
-        let last = self.0.pop_if(|last| last.len() + PREFIX + length <= PIECE_BYTES);
+        let last = self.0.pop_if(|last| last.len() + HEADER_LEN + length <= PIECE_BYTES);
         let mut piece = last.unwrap_or_default();
-        piece.reserve(PREFIX + length);
+        piece.reserve(HEADER_LEN + length);
         piece.put_u8(0);
         piece.put_u32(length as u32);
         message.encode(&mut piece).expect("a vector grows");
         self.0.push(piece);
     }
 
-    /// The bytes of all.
+    /// The total size in bytes.
     pub fn bytes(&self) -> usize {
         self.0.iter().map(Vec::len).sum()
     }
 
-    /// The pieces, in their order.
+    /// The buffers in sending order.
     pub fn into_pieces(self) -> Vec<Vec<u8>> {
         self.0
     }

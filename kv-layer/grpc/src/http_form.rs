@@ -1,4 +1,5 @@
-//! Released entry points that translate between gRPC and the HTTP API. The broker itself uses the typed ones.
+//! Translation between gRPC and the HTTP API, kept for compatibility with the released API. The broker itself uses
+//! typed requests.
 
 use bytes::Bytes;
 use table_api::{ApiError, Chunk};
@@ -9,7 +10,7 @@ use crate::{Answer, Decoded, Lines, Messages, Method, Reply, Result, decode, sta
 /// A call as an HTTP request.
 #[derive(Debug)]
 pub struct Call {
-    /// With the query string.
+    /// The URL path, including the query string.
     pub path: String,
     /// The body of a POST; `None` for a GET.
     pub body: Option<Bytes>,
@@ -20,10 +21,10 @@ pub struct Call {
 impl Call {
     /// Decodes the body of a call.
     pub fn read(method: Method, body: Bytes) -> Result<Self> {
-        decode(method, body).map(Call::of)
+        decode(method, body).map(Call::from_decoded)
     }
 
-    fn of((request, answer): Decoded) -> Self {
+    fn from_decoded((request, answer): Decoded) -> Self {
         let (path, body) = request.to_http();
         Call { path, body, answer }
     }
@@ -38,9 +39,9 @@ impl Answer {
 
 impl Reply {
     /// [`Reply::encode`] for an HTTP response body.
-    pub fn read(self, answer: &[u8]) -> Result<(Messages, Option<Call>)> {
-        let (messages, next) = self.encode(table_api::Reply::from_json(answer).map_err(status)?)?;
-        Ok((messages, next.map(Call::of)))
+    pub fn read(self, body: &[u8]) -> Result<(Messages, Option<Call>)> {
+        let (messages, next) = self.encode(table_api::Reply::from_json(body).map_err(status)?)?;
+        Ok((messages, next.map(Call::from_decoded)))
     }
 }
 

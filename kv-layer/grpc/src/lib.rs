@@ -34,5 +34,5 @@ pub const PROTO: &str = include_str!("../kv.proto");
 
 type Result<T, E = Status> = std::result::Result<T, E>;
 
-// Released name.
+// An alias that keeps the released name working.
 pub use MAX_BYTES as MOST_BYTES;

@@ -17,7 +17,7 @@ use crate::{Decoded, Result};
 
 /// The maximum size of the rows of a GetReply, unless the first is larger. Clients accept 4 MiB by default.
 const GET_BYTES: usize = 3 << 20;
-/// The same for a FindReply, which should fit into one piece.
+/// The maximum size of the rows of a FindReply, so that it fits in one output buffer.
 const FIND_BYTES: usize = PIECE_BYTES - 1024;
 /// The maximum size of the tag and length before a row in a list.
 const ROW_PREFIX_BYTES: usize = 6;
@@ -33,7 +33,7 @@ pub(crate) enum Kind {
     Page(Box<Pages>),
     Commit {
         /// The keys of rows that were read as absent.
-        missed: HashSet<String>,
+        absent: HashSet<String>,
     },
 }
 
@@ -58,7 +58,7 @@ impl Reply {
                 Messages::of(&proto::SummarizeReply { columns, groups })
             }
             (_, Typed::Results(results)) => {
-                let results = results.into_iter().map(written).collect();
+                let results = results.into_iter().map(write_result).collect();
                 Messages::of(&proto::WriteReply { results })
             }
             (_, Typed::Committed(revisions)) => {
@@ -147,7 +147,7 @@ pub(crate) fn row(row: KvRow, written: Option<SystemTime>, values: Values) -> Ro
     }
 }
 
-/// A forwarded stream loses the line breaks of its JSON values, and the result must not depend on the node.
+/// Replaces line breaks in JSON values with spaces, as forwarding does, so that every node returns the same bytes.
 fn streamed_row(stored: KvRow, values: Values) -> Row {
     let mut row = row(stored, None, values);
     if let Some(Value::Json(json)) = &mut row.value
@@ -199,7 +199,7 @@ fn get_reply(found: Vec<Option<TimedRow>>, values: Values) -> GetReply {
     GetReply { rows }
 }
 
-/// Packs rows into FindReplies, and returns those of the last one.
+/// Packs rows into FindReply messages, and returns the rows for the last message without sending them.
 pub(crate) fn push_all_but_last(all: Vec<Row>, messages: &mut Messages) -> Vec<Row> {
     let (mut rows, mut taken) = (Vec::new(), 0);
     for row in all {
@@ -221,7 +221,7 @@ fn find_reply(rows: Vec<Row>) -> FindReply {
     }
 }
 
-fn written(result: Result<table_api::Written, ApiError>) -> proto::Written {
+fn write_result(result: Result<table_api::Written, ApiError>) -> proto::Written {
     let written = result.as_ref().copied().unwrap_or_default();
     proto::Written {
         revision: text(written.revision),

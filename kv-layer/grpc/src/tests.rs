@@ -36,7 +36,7 @@ fn decoded<M: Message + Default>(messages: Messages) -> Vec<M> {
     all
 }
 
-fn answered<M: Message + Default>(call: Call, answer: &Value) -> (Vec<M>, Option<Call>) {
+fn respond<M: Message + Default>(call: Call, answer: &Value) -> (Vec<M>, Option<Call>) {
     let Answer::Whole(reply) = call.answer else {
         panic!("{call:?}")
     };
@@ -67,7 +67,7 @@ fn write(change: row_write::Change) -> Result<Call> {
 }
 
 #[test]
-fn each_method_of_the_file_is_served() {
+fn serves_every_method_in_proto_file() {
     let named = PROTO
         .lines()
         .filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next());
@@ -85,7 +85,7 @@ fn each_method_of_the_file_is_served() {
 }
 
 #[test]
-fn a_value_cannot_say_more_than_itself() {
+fn json_value_cannot_inject_request_fields() {
     for text in [
         r#"{},"delete":true"#,
         r#"{}},{"key":"bo","put":{}"#,
@@ -103,7 +103,7 @@ fn a_value_cannot_say_more_than_itself() {
 }
 
 #[test]
-fn many_empty_rows_are_refused_before_they_are_read() {
+fn rejects_too_many_keys_before_decoding() {
     let request = GetRequest {
         table: "users".into(),
         keys: vec![Bytes::new(); 40_000],
@@ -118,8 +118,8 @@ fn many_empty_rows_are_refused_before_they_are_read() {
 }
 
 #[test]
-fn the_fields_of_a_query_count_wherever_it_stands() {
-    // Those of a field that comes several times are added up.
+fn field_limit_includes_nested_query_fields() {
+    // Protobuf merges repeated occurrences of the query, so their fields are counted together.
     let query = [&b"\x0a\x01t"[..], &b"\x1a\x011".repeat(5_000)].concat();
     let mut once = vec![0x0a];
     prost::encode_length_delimiter(query.len(), &mut once).unwrap();
@@ -133,7 +133,7 @@ fn the_fields_of_a_query_count_wherever_it_stands() {
 }
 
 #[test]
-fn pages_follow_each_other_up_to_the_limit() {
+fn find_paginates_up_to_the_limit() {
     let cursor = |key: &[u8]| model::Cursor::behind(&[], Vec::new(), key).to_string();
     let (a, b) = (cursor(b"a"), cursor(b"b"));
     let row = json!({"key": "k", "revision": "0:1", "value": {"text": "x".repeat(100)}});
@@ -144,7 +144,7 @@ fn pages_follow_each_other_up_to_the_limit() {
     };
     let first = call(Method::Find, &request).unwrap();
     assert_eq!(body(&first)["find"]["limit"], "10000");
-    let (replies, second) = answered::<FindReply>(first, &json!({"rows": vec![&row; 10_000], "next": a}));
+    let (replies, second) = respond::<FindReply>(first, &json!({"rows": vec![&row; 10_000], "next": a}));
     assert_eq!(replies.iter().map(|reply| reply.rows.len()).sum::<usize>(), 10_000);
     assert!(replies.iter().all(|reply| reply.encoded_len() < PIECE_BYTES));
     assert_eq!(
@@ -154,12 +154,12 @@ fn pages_follow_each_other_up_to_the_limit() {
     let second = second.unwrap();
     let words = &body(&second)["find"];
     assert_eq!((&words["limit"], &words["after"]), (&json!("2"), &json!(a)));
-    let (replies, third) = answered::<FindReply>(second, &json!({"rows": [&row, &row], "next": b}));
+    let (replies, third) = respond::<FindReply>(second, &json!({"rows": [&row, &row], "next": b}));
     assert!(third.is_none() && replies[0].next == b);
 }
 
 #[test]
-fn rows_that_break_off_end_with_their_error() {
+fn interrupted_row_stream_ends_with_error() {
     let mut lines = Lines::new("users".into(), false);
     let text = b"{\"key\":\"a\",\"revision\":\"0:1\",\"value\":{}}\n{\"error\":\"timeout\",\"message\":\"late\"}\n";
     let (messages, read) = lines.read(text);
@@ -169,7 +169,7 @@ fn rows_that_break_off_end_with_their_error() {
 }
 
 #[test]
-fn a_row_that_is_read_and_written_is_named_once() {
+fn read_and_write_of_same_row_become_conditional_write() {
     let read = |key: &'static str, revision: &str| RowRead {
         table: "t".into(),
         key: key.into(),
@@ -209,7 +209,7 @@ fn a_row_that_is_read_and_written_is_named_once() {
 
 /// The digest of an idempotency key covers these bytes, and release 7690576f has stored such digests in logs.
 #[test]
-fn the_http_body_of_a_commit_is_that_of_the_release() {
+fn commit_body_matches_released_encoding() {
     use row_write::{Change, End, OnlyIf};
     let write = |key: &'static [u8], change, only_if, end| RowWrite {
         table: "t".into(),
@@ -277,7 +277,7 @@ fn trailers_stay_small() {
 
 proptest! {
     #[test]
-    fn no_bytes_panic_or_ask_what_is_no_json(method in 0..METHODS.len(), message: Vec<u8>, text in ".{0,12}") {
+    fn arbitrary_input_never_panics_or_yields_invalid_json(method in 0..METHODS.len(), message: Vec<u8>, text in ".{0,12}") {
         let method = Method::of(&format!("/weir.kv.v1.Kv/{}", METHODS[method])).unwrap();
         let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
         let query = Query { table: text.clone(), r#where: text.clone(), args: vec![text.clone()], prefix: message.clone().into(), ..Query::default() };
@@ -289,7 +289,7 @@ proptest! {
     }
 
     #[test]
-    fn events_are_the_same_wherever_they_are_cut(size in 1..300_usize) {
+    fn decodes_watch_events_at_any_chunk_size(size in 1..300_usize) {
         let text = "event: place\nid: 0000-0-0\ndata:{}\n\n\
             event: put\nid: 0000-1-0\ndata: {\"key\":\"é\",\"revision\":\"0:1\",\"value\":\"AP8=\"}\n\n\
             event: delete\nid: 0000-2-0\ndata: {\"key\":\"?\",\"keyBytes\":\"/w==\",\"revision\":\"0:2\",\"expired\":true}\n\n\

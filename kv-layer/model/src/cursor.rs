@@ -6,19 +6,19 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 
-use crate::condition::read;
+use crate::condition::parse_value;
 use crate::{Error, Found, Order, Result};
 
-/// What stands for the order of a search for words. No order by fields is written so.
-const BEST_FIRST: &str = "best first";
+/// Marks the cursor of a full-text search. Cannot collide with the text of a sort order.
+const RELEVANCE_ORDER: &str = "best first";
 
 /// The position after a row, from which a query resumes. It stays valid across writes, even if that row is deleted.
 /// Its string form is opaque and URL-safe: letters, digits, `-` and `_`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cursor {
-    /// What the rows are sorted by, as text.
+    /// The query's sort order, as text.
     order: String,
-    /// What the row has at the fields of the order.
+    /// The row's values in the sort fields.
     values: Vec<Found<'static>>,
     key: Vec<u8>,
 }
@@ -33,19 +33,19 @@ impl Cursor {
         }
     }
 
-    /// The same in a search for words, which has numbers of its own to keep.
+    /// Creates a cursor for a full-text search. `numbers` is its ranking state.
     pub(crate) fn ranked(numbers: impl Iterator<Item = u64>, key: &[u8]) -> Self {
         Cursor {
-            order: BEST_FIRST.to_owned(),
+            order: RELEVANCE_ORDER.to_owned(),
             values: numbers.map(|number| Found::Number(number.into())).collect(),
             key: key.to_vec(),
         }
     }
 
-    /// These numbers, if it is of such a search.
-    pub(crate) fn numbers(&self) -> Option<Vec<u64>> {
+    /// The numbers passed to [`Cursor::ranked`], or `None` for any other cursor.
+    pub(crate) fn ranking_state(&self) -> Option<Vec<u64>> {
         let numbers = self.values.iter().map(|value| value.to_json().as_u64());
-        numbers.collect::<Option<_>>().filter(|_| self.order == BEST_FIRST)
+        numbers.collect::<Option<_>>().filter(|_| self.order == RELEVANCE_ORDER)
     }
 
     pub(crate) fn key(&self) -> &[u8] {
@@ -86,7 +86,7 @@ impl FromStr for Cursor {
         let parse = || {
             let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
             let end = bytes.iter().position(|byte| *byte == b'\n')?;
-            let Found::List(list) = read(std::str::from_utf8(&bytes[..end]).ok()?) else {
+            let Found::List(list) = parse_value(std::str::from_utf8(&bytes[..end]).ok()?) else {
                 return None;
             };
             let mut list = list.into_iter();
@@ -107,7 +107,7 @@ mod tests {
     use crate::Picker;
 
     #[test]
-    fn a_cursor_is_read_as_it_is_written() {
+    fn cursor_round_trips_through_text() {
         let order = Order::parse("a, b desc, c, d, e, f").unwrap();
         let picker = Picker::new(order.iter().map(|order| &order.field));
         let row = br#"{"a":18446744073709551615,"b":0.1,"c":"o\"\nslo","d":[1],"e":true}"#;
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_cursor_or_of_another_search_is_told() {
+    fn rejects_malformed_cursor_or_different_order() {
         for text in ["", "ana", "W10K", "W10", "e30K", "!"] {
             let Err(Error::Invalid { reason, .. }) = text.parse::<Cursor>() else {
                 panic!("'{text}' is no cursor");

@@ -1,16 +1,16 @@
-//! Values as bytes for indexes. Compared as bytes they have the order in which rows are sorted, [`Found::order`].
+//! The order-preserving encoding of index entries: byte order equals the sort order, [`Found::order`].
 //!
 //! ```text
 //! null, missing  10
 //! false, true    20, 21
-//! number         30, the f64 below it made sortable (8); from 2^53 on what that leaves of the number (2)
+//! number         30, the value rounded down to a sortable f64 (8); from 2^53 also the remainder (2)
 //! text           40, its bytes with 00 as 00 FF, then 00 01
-//!   over 256     40, the first 256 bytes so written, then 00 02 and a hash of the whole (16)
+//!   over 256     40, the first 256 bytes escaped likewise, then 00 02 and a hash of the whole string (16)
 //! list, object   50
 //! ```
 //!
-//! - Equal values have equal bytes, and no value's bytes begin with those of another. So several can stand in a row.
-//! - Of texts that are equal in their first 256 bytes, the order is not that of the texts. Who needs it looks at the
+//! - Equal values have equal encodings. The encoding is prefix-free, so values can be concatenated.
+//! - Strings that share their first 256 bytes are not in string order. Callers that need the exact order must read the
 //!   rows.
 
 use std::cmp::Ordering;
@@ -18,15 +18,16 @@ use std::ops::Range;
 
 use twox_hash::XxHash3_128;
 
-use crate::index::in_both;
+use crate::index::intersect;
 use crate::{ExtendedTest, Found, Test, Value};
 
-/// So many bytes of a text decide its place in an index.
+/// Length in bytes of the prefix by which an index sorts a string.
 pub const TEXT_SORTED: usize = 256;
-/// So many bytes of a text are seen alike by an order and by an index: one ends with a whole character.
-pub(crate) const TEXT_SURE: usize = TEXT_SORTED - 6;
+/// Length of the prefix on which a sort key and an index always agree, given that sort keys are truncated at a
+/// character boundary.
+pub(crate) const SAFE_PREFIX_LEN: usize = TEXT_SORTED - 6;
 
-/// So many bytes of a key decide its place in an index over the keys: as many as Weir's own writers may give it.
+/// Length of the prefix by which the key index sorts a key. Equals the maximum key size for Weir's own writers.
 pub const KEY_SORTED: usize = 16 << 10;
 
 const NULL: u8 = 0x10;
@@ -36,7 +37,7 @@ const NUMBER: u8 = 0x30;
 const TEXT: u8 = 0x40;
 const OTHER: u8 = 0x50;
 
-/// Appends the bytes of one value. A list is as any other here; [`entries`] has its elements.
+/// Appends the encoding of one value. An array is encoded like an object; use [`entries`] to encode its elements.
 pub fn append(value: &Found<'_>, bytes: &mut Vec<u8>) {
     match value {
         Found::Null => bytes.push(NULL),
@@ -51,8 +52,8 @@ pub fn append(value: &Found<'_>, bytes: &mut Vec<u8>) {
     }
 }
 
-/// What an index over the keys has for one. No key's bytes begin with those of another. They have the order of the keys, but
-/// for those that are alike in their first [`KEY_SORTED`] bytes.
+/// Encodes a key for the key index. The encoding is prefix-free and preserves order, except among keys that share their
+/// first [`KEY_SORTED`] bytes.
 pub fn key(key: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     append_text(key, KEY_SORTED, &mut bytes);
@@ -71,7 +72,7 @@ fn append_text(text: &[u8], sorted: usize, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Which of two keys comes first in an index over them.
+/// Compares two keys in key index order.
 pub fn compare_keys(one: &[u8], other: &[u8]) -> Ordering {
     match one.len().max(other.len()) > KEY_SORTED {
         true => key(one).cmp(&key(other)),
@@ -79,17 +80,17 @@ pub fn compare_keys(one: &[u8], other: &[u8]) -> Ordering {
     }
 }
 
-/// Where in an index over the keys those lie that begin with `prefix`, and come behind the key `after`.
-pub fn keys(prefix: &[u8], behind: Option<&[u8]>) -> Range<Vec<u8>> {
+/// The range of the key index that holds the keys with `prefix`, starting after the key `after`.
+pub fn keys(prefix: &[u8], after: Option<&[u8]>) -> Range<Vec<u8>> {
     let mut begin = vec![TEXT];
     escape(&prefix[..prefix.len().min(KEY_SORTED)], &mut begin);
     let all = beginning_with(begin);
-    let from = behind.map_or_else(Vec::new, |behind| after(key(behind)));
+    let from = after.map_or_else(Vec::new, |after| prefix_end(key(after)));
     all.start.max(from)..all.end
 }
 
-/// What an index has for a field: the bytes of its value, or of each distinct element of a list, in order. An empty
-/// list has one entry, as an object.
+/// The sorted index entries for a field: one for a scalar, or one per distinct array element. An empty array has the
+/// same entry as an object.
 pub fn entries(field: &Found<'_>) -> Vec<Vec<u8>> {
     let one = |value: &Found<'_>| {
         let mut bytes = Vec::new();
@@ -111,63 +112,65 @@ pub fn entries(field: &Found<'_>) -> Vec<Vec<u8>> {
     }
 }
 
-/// Where in an index the rows lie that can pass a test: ranges of bytes, the end not included, in order and apart from
-/// each other.
+/// The index ranges to scan for a test. They are half-open, sorted and disjoint.
 ///
-/// Every row that passes has an entry in one of them. Others may have one, too, so the rows are still to be tested.
+/// The ranges cover every matching row but may include others, so the caller must still evaluate the test.
 pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
     match test {
-        Test::Eq(value) | Test::Has(value) => vec![beginning_with(whole(value))],
+        Test::Eq(value) | Test::Has(value) => vec![beginning_with(encode_value(value))],
         Test::OneOf(values) => {
-            let mut values: Vec<_> = values.iter().map(whole).collect();
+            let mut values: Vec<_> = values.iter().map(encode_value).collect();
             values.sort_unstable();
             values.dedup();
             values.into_iter().map(beginning_with).collect()
         }
         Test::IsNull => vec![beginning_with(vec![NULL])],
-        Test::StartsWith(prefix) => with_prefix(prefix),
+        Test::StartsWith(prefix) => prefix_ranges(prefix),
         Test::Contains(_) | Test::Matches(_) => match test.extended() {
-            None => with_prefix(""),
-            Some(ExtendedTest::Like(pattern)) => with_prefix(pattern.prefix()),
-            Some(ExtendedTest::Between(low, high)) => in_both(&compared(low, false, true), &compared(high, true, true)),
+            None => prefix_ranges(""),
+            Some(ExtendedTest::Like(pattern)) => prefix_ranges(pattern.prefix()),
+            Some(ExtendedTest::Between(low, high)) => intersect(
+                &comparison_ranges(low, false, true),
+                &comparison_ranges(high, true, true),
+            ),
         },
-        Test::Lt(value) => compared(value, true, false),
-        Test::Lte(value) => compared(value, true, true),
-        Test::Gt(value) => compared(value, false, false),
-        Test::Gte(value) => compared(value, false, true),
+        Test::Lt(value) => comparison_ranges(value, true, false),
+        Test::Lte(value) => comparison_ranges(value, true, true),
+        Test::Gt(value) => comparison_ranges(value, false, false),
+        Test::Gte(value) => comparison_ranges(value, false, true),
     }
 }
 
-fn with_prefix(prefix: &str) -> Vec<Range<Vec<u8>>> {
+fn prefix_ranges(prefix: &str) -> Vec<Range<Vec<u8>>> {
     let mut bytes = Vec::new();
-    text_begin(prefix.as_bytes(), &mut bytes);
+    append_text_prefix(prefix.as_bytes(), &mut bytes);
     vec![beginning_with(bytes)]
 }
 
-fn whole(value: &Value) -> Vec<u8> {
+fn encode_value(value: &Value) -> Vec<u8> {
     let mut bytes = Vec::new();
     append(&value.into(), &mut bytes);
     bytes
 }
 
-/// The values of the same kind that are less or greater, perhaps with the equal ones.
-fn compared(value: &Value, less: bool, equal: bool) -> Vec<Range<Vec<u8>>> {
+/// The range of same-typed values below `value` if `less`, otherwise above it.
+fn comparison_ranges(value: &Value, less: bool, inclusive: bool) -> Vec<Range<Vec<u8>>> {
     let (first, last) = match value {
         Value::Null => return Vec::new(),
         Value::Bool(_) => (FALSE, TRUE),
         Value::Number(_) => (NUMBER, NUMBER),
         Value::Text(_) => (TEXT, TEXT),
     };
-    let (same, equal) = match value {
-        // Others with the same begin may lie on either side.
+    let (same, inclusive) = match value {
+        // Long strings with the same prefix are ordered by hash, so they can be on either side.
         Value::Text(text) if text.len() > TEXT_SORTED => {
-            let mut begin = Vec::new();
-            text_begin(text.as_bytes(), &mut begin);
-            (beginning_with(begin), true)
+            let mut prefix = Vec::new();
+            append_text_prefix(text.as_bytes(), &mut prefix);
+            (beginning_with(prefix), true)
         }
-        value => (beginning_with(whole(value)), equal),
+        value => (beginning_with(encode_value(value)), inclusive),
     };
-    let range = match (less, equal) {
+    let range = match (less, inclusive) {
         (true, true) => vec![first]..same.end,
         (true, false) => vec![first]..same.start,
         (false, true) => same.start..vec![last + 1],
@@ -176,28 +179,30 @@ fn compared(value: &Value, less: bool, equal: bool) -> Vec<Range<Vec<u8>>> {
     if range.is_empty() { Vec::new() } else { vec![range] }
 }
 
-/// Where in a part of an index those entries lie that come from this value on, in the order of the field behind `begin`; and perhaps
-/// some before.
-pub fn from_value(part: &Range<Vec<u8>>, begin: &[u8], value: &Found<'_>, descending: bool) -> Range<Vec<u8>> {
-    let mut bytes = begin.to_vec();
+/// Narrows an index range to resume at `value` of the field after `prefix`. The result may include some earlier
+/// entries.
+pub fn from_value(range: &Range<Vec<u8>>, prefix: &[u8], value: &Found<'_>, descending: bool) -> Range<Vec<u8>> {
+    let mut bytes = prefix.to_vec();
     match value {
-        // An order may have seen less of its end.
-        Found::Text(text) if text.len() > TEXT_SURE => text_begin(&text.as_bytes()[..TEXT_SURE], &mut bytes),
+        // The sort key may be truncated earlier than the index entry.
+        Found::Text(text) if text.len() > SAFE_PREFIX_LEN => {
+            append_text_prefix(&text.as_bytes()[..SAFE_PREFIX_LEN], &mut bytes)
+        }
         other => append(other, &mut bytes),
     }
     let from = beginning_with(bytes);
     match descending {
-        false => part.start.clone().max(from.start)..part.end.clone(),
-        true => part.start.clone()..part.end.clone().min(from.end),
+        false => range.start.clone().max(from.start)..range.end.clone(),
+        true => range.start.clone()..range.end.clone().min(from.end),
     }
 }
 
-fn text_begin(text: &[u8], bytes: &mut Vec<u8>) {
+fn append_text_prefix(text: &[u8], bytes: &mut Vec<u8>) {
     bytes.push(TEXT);
     escape(&text[..text.len().min(TEXT_SORTED)], bytes);
 }
 
-/// Appends bytes with `00` as `00 FF`, so that `00` and something less can end them.
+/// Escapes `00` as `00 FF`, so that `00` followed by a smaller byte can serve as a terminator.
 pub(crate) fn escape(text: &[u8], bytes: &mut Vec<u8>) {
     for byte in text {
         bytes.push(*byte);
@@ -207,19 +212,19 @@ pub(crate) fn escape(text: &[u8], bytes: &mut Vec<u8>) {
     }
 }
 
-/// All bytes that begin so.
-pub fn beginning_with(begin: Vec<u8>) -> Range<Vec<u8>> {
-    let end = after(begin.clone());
-    begin..end
+/// The range of all byte strings with this prefix.
+pub fn beginning_with(prefix: Vec<u8>) -> Range<Vec<u8>> {
+    let end = prefix_end(prefix.clone());
+    prefix..end
 }
 
-/// The first bytes behind all that begin so. `begin` has a byte that is not FF: the kind.
-fn after(mut begin: Vec<u8>) -> Vec<u8> {
-    while begin.pop_if(|last| *last == 0xFF).is_some() {}
-    if let Some(last) = begin.last_mut() {
+/// The exclusive upper bound of all byte strings with this prefix. It exists because the type tag is never FF.
+fn prefix_end(mut prefix: Vec<u8>) -> Vec<u8> {
+    while prefix.pop_if(|last| *last == 0xFF).is_some() {}
+    if let Some(last) = prefix.last_mut() {
         *last += 1;
     }
-    begin
+    prefix
 }
 
 #[cfg(test)]
@@ -238,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_as_drawn() {
+    fn encoding_matches_documented_layout() {
         assert_eq!(
             (bytes("null"), bytes("false"), bytes("true")),
             (vec![0x10], vec![0x20], vec![0x21])
@@ -272,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_lie_in_their_order() {
+    fn key_encoding_preserves_order() {
         let sorted: [&[u8]; 9] = [b"", b"\0", b"\0a", b"a", b"a\0", b"a\0\0", b"a\x01", b"ab", b"\xff"];
         let entry = |name: &[u8]| [&key(name)[..], &[0xFF; 11]].concat();
         assert!(sorted.is_sorted_by(|one, other| entry(one) < entry(other)));
@@ -296,7 +301,7 @@ mod tests {
         assert!(keys(&one, None).contains(&entry(&one)) && !keys(b"", Some(&one)).contains(&entry(&one)));
     }
 
-    /// Values that are often close to each other, and texts around the length that is sorted.
+    /// Generates values that are often adjacent, and strings with lengths near `TEXT_SORTED`.
     fn value() -> impl Strategy<Value = Value> {
         let text = prop_oneof![
             "[\u{0}\u{1}ab\u{ff}]{0,4}",
@@ -337,7 +342,7 @@ mod tests {
         ]
     }
 
-    fn begin_alike(one: &Value, other: &Value) -> bool {
+    fn share_long_prefix(one: &Value, other: &Value) -> bool {
         matches!((one, other), (Value::Text(one), Value::Text(other))
             if one.len().max(other.len()) > TEXT_SORTED
                 && one.as_bytes().iter().take(TEXT_SORTED).eq(other.as_bytes().iter().take(TEXT_SORTED)))
@@ -347,10 +352,10 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(4000))]
 
         #[test]
-        fn the_order_of_bytes_is_the_order_of_values(one in value(), other in value()) {
+        fn value_encoding_preserves_order(one in value(), other in value()) {
             let order = Found::from(&one).order(&Found::from(&other));
-            let (a, b) = (whole(&one), whole(&other));
-            if begin_alike(&one, &other) {
+            let (a, b) = (encode_value(&one), encode_value(&other));
+            if share_long_prefix(&one, &other) {
                 prop_assert_eq!(a == b, order.is_eq());
             } else {
                 prop_assert_eq!(a.cmp(&b), order);
@@ -359,16 +364,16 @@ mod tests {
         }
 
         #[test]
-        fn a_row_that_passes_lies_in_the_ranges(test in test(), value in value()) {
+        fn ranges_cover_every_matching_row(test in test(), value in value()) {
             let ranges = ranges(&test);
             prop_assert!(ranges.iter().all(|range| !range.is_empty()));
             prop_assert!(ranges.windows(2).all(|pair| pair[0].end <= pair[1].start));
             let row = serde_json::json!({ "a": serde_json::Value::from(&value) }).to_string();
             let condition = Condition::test(FieldPath::named("a"), test);
             if condition.holds(row.as_bytes()).unwrap() {
-                // Entries go on behind the field.
+                // Real index entries have more bytes after the field.
                 for more in [&[][..], &[0], &[0xFF; 9]] {
-                    let entry = [&whole(&value), more].concat();
+                    let entry = [&encode_value(&value), more].concat();
                     prop_assert!(ranges.iter().any(|range| range.contains(&entry)));
                 }
             }

@@ -40,7 +40,7 @@ pub enum Error {
         reason: String,
     },
     /// The query would read too many rows. Add an index, or allow a full scan.
-    #[error("table {topic} is too large to query without an index: {}allow a full scan with the scan option", advice(.fields))]
+    #[error("table {topic} is too large to query without an index: {}allow a full scan with the scan option", index_hint(.fields))]
     NeedsIndex {
         /// The table.
         topic: String,
@@ -96,7 +96,7 @@ impl Error {
     }
 }
 
-fn advice(fields: &[String]) -> String {
+fn index_hint(fields: &[String]) -> String {
     match fields {
         [] => "no index can serve this query, so ".to_owned(),
         fields => format!("add an index on {}, or ", fields.join("+")),

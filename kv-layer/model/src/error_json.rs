@@ -39,18 +39,18 @@ impl Error {
                 json!({ "reason": reason })
             }
         };
-        let mut written = Map::new();
-        written.insert("error".to_owned(), self.word().into());
-        written.insert("message".to_owned(), self.to_string().into());
+        let mut object = Map::new();
+        object.insert("error".to_owned(), self.word().into());
+        object.insert("message".to_owned(), self.to_string().into());
         if let Value::Object(fields) = fields {
-            written.extend(fields);
+            object.extend(fields);
         }
-        written
+        object
     }
 
     /// Parses the output of [`Error::to_json`]. Returns `None` if the code is unknown or a field is missing.
-    pub fn from_json(written: &Map<String, Value>) -> Option<Error> {
-        let find = |name: &str| written.get(name).and_then(Value::as_str).map(str::to_owned);
+    pub fn from_json(object: &Map<String, Value>) -> Option<Error> {
+        let find = |name: &str| object.get(name).and_then(Value::as_str).map(str::to_owned);
         let reason = || find("reason").or_else(|| find("message")).unwrap_or_default();
         Some(match find("error")?.as_str() {
             "not_found" => Error::NotFound { key: find("key")? },
@@ -71,7 +71,7 @@ impl Error {
             },
             "needs_index" => Error::NeedsIndex {
                 topic: find("topic")?,
-                fields: serde_json::from_value(written.get("fields")?.clone()).ok()?,
+                fields: serde_json::from_value(object.get("fields")?.clone()).ok()?,
             },
             "decode" => Error::Decode {
                 key: find("key")?,
@@ -79,7 +79,7 @@ impl Error {
             },
             "too_large" => Error::TooLarge {
                 what: find("what")?,
-                limit: written.get("limit")?.as_u64()?,
+                limit: object.get("limit")?.as_u64()?,
             },
             "full" => Error::Full(reason()),
             "timeout" => Error::Timeout,
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_is_read_as_it_is_written() {
+    fn errors_round_trip_through_json() {
         let (key, reason) = ("ana".to_owned(), "why".to_owned());
         let current = Some(Revision {
             partition: 1,

@@ -1,4 +1,4 @@
-//! What an index is over, which entries a row has in it, and where in it the rows lie that can meet a condition.
+//! Secondary index definitions: a row's index entries, and the ranges to scan for a condition.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,17 +7,16 @@ use std::str::FromStr;
 use crate::condition::Lexer;
 use crate::{Condition, Error, ExtendedTest, FieldPath, Found, Picker, Result, Test, Value, encode};
 
-/// A row with more entries than this, for it has long lists, is to be looked at in every search.
+/// A row whose arrays would produce more entries is instead checked by every lookup.
 const MAX_ENTRIES: usize = 1_000;
 
-/// The most bytes of an entry.
-const MAX_BYTES: usize = 32 << 10;
+const MAX_ENTRY_BYTES: usize = 32 << 10;
 
-/// So many characters of a value are shown.
-const MAX_SHOWN: usize = 60;
+/// Longer values are truncated in messages.
+const MAX_DISPLAY_CHARS: usize = 60;
 
-/// An index over one or more fields: `city+age` finds rows by city, and by city and age. With `:unique` behind it no two rows
-/// have the same there. `body:text` finds rows by the words of one field, and by nothing else.
+/// A secondary index on one or more fields: `city+age` serves lookups by city, and by city and age. The suffix
+/// `:unique` adds a uniqueness constraint. `body:text` is a full-text index on one field, and serves only `matches`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Index {
     fields: Vec<FieldPath>,
@@ -25,17 +24,16 @@ pub struct Index {
     is_text: bool,
 }
 
-/// Where rows are looked up.
+/// The index ranges to scan for a condition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Lookup {
-    /// The parts of the index, in order and apart from each other. Every row that meets the condition has an entry in one
-    /// of them.
+    /// Sorted, disjoint ranges. Every matching row has an entry in one of them.
     pub ranges: Vec<Range<Vec<u8>>>,
-    /// How many of its fields the index is asked for.
+    /// The number of leading index fields that the lookup constrains.
     pub fields: usize,
-    /// In how many of these the value is known: the more, the fewer rows there are.
+    /// The number of leading fields constrained by equality. More of them make the lookup more selective.
     pub known: usize,
-    /// What all entries begin with because of that.
+    /// The encoded values of the equality fields, which prefix every entry in the ranges.
     pub begin: Vec<u8>,
 }
 
@@ -49,7 +47,7 @@ impl Index {
         }
     }
 
-    /// An index of the words in this field.
+    /// A full-text index on this field.
     pub fn of_words(field: FieldPath) -> Self {
         Index {
             is_text: true,
@@ -57,12 +55,12 @@ impl Index {
         }
     }
 
-    /// Whether it is one of words.
+    /// Whether this is a full-text index.
     pub fn is_text(&self) -> bool {
         self.is_text
     }
 
-    /// The same, where no two rows may have the same in it.
+    /// Adds the uniqueness constraint.
     pub fn unique(self) -> Self {
         Index {
             is_unique: true,
@@ -70,7 +68,7 @@ impl Index {
         }
     }
 
-    /// The same, whatever rows have in it.
+    /// Removes the uniqueness constraint.
     pub fn plain(self) -> Self {
         Index {
             is_unique: false,
@@ -78,29 +76,29 @@ impl Index {
         }
     }
 
-    /// Whether it refuses a second row with the same values.
+    /// Whether the index rejects duplicate values.
     pub fn is_unique(&self) -> bool {
         self.is_unique
     }
 
-    /// Reads a list such as `email:unique city+age address.zip`, the setting `kv.indexes`.
+    /// Parses the value of `kv.indexes`, such as `email:unique city+age address.zip`.
     pub fn list(text: &str) -> Result<Vec<Self>> {
         let mut lexer = Lexer::new(text, "list of indexes")?;
         let mut list = Vec::new();
         while !lexer.at_end() {
-            list.push(Self::read(&mut lexer)?);
+            list.push(Self::parse_next(&mut lexer)?);
             lexer.symbol(",");
         }
         Ok(list)
     }
 
-    /// Writes a list as [`Index::list`] reads it.
+    /// Formats a list for [`Index::list`].
     pub fn text(list: &[Self]) -> String {
         let list: Vec<_> = list.iter().map(Self::to_string).collect();
         list.join(" ")
     }
 
-    fn read(lexer: &mut Lexer<'_>) -> Result<Self> {
+    fn parse_next(lexer: &mut Lexer<'_>) -> Result<Self> {
         let mut fields = vec![lexer.field_with_lists()?];
         while lexer.symbol("+") {
             fields.push(lexer.field_with_lists()?);
@@ -122,24 +120,24 @@ impl Index {
         })
     }
 
-    /// Its fields, in their order.
+    /// The indexed fields, in order.
     pub fn fields(&self) -> &[FieldPath] {
         &self.fields
     }
 
-    /// Picks its fields out of rows.
+    /// Creates an extractor for the indexed fields.
     pub fn picker(&self) -> Picker {
         Picker::new(&self.fields)
     }
 
-    /// The entries of a row that has this at its fields: one, or one for each element of a list. `None` where there would be
-    /// very many.
+    /// The index entries for a row's field values: one, or one per array element. Returns `None` if they are too many
+    /// or too large.
     pub fn entries(&self, found: &[Found<'_>]) -> Option<Vec<Vec<u8>>> {
-        combined(found.iter().map(encode::entries))
+        cross_product(found.iter().map(encode::entries))
     }
 
-    /// What a row with this at the fields keeps from all others: those of its entries where each field has a value that can be
-    /// compared. So a row that lacks a field keeps nothing. `None` where [`Index::entries`] gives none.
+    /// The entries to which the uniqueness constraint applies: those in which every field is a non-null scalar. A row
+    /// that lacks a field has none. Returns `None` if [`Index::entries`] does.
     pub fn values(&self, found: &[Found<'_>]) -> Option<Vec<Vec<u8>>> {
         let is_value = |found: &Found<'_>| !matches!(found, Found::Null | Found::Other);
         let has_values = |found: &Found<'_>| {
@@ -155,19 +153,19 @@ impl Index {
         if !lists {
             return Some(all);
         }
-        combined(found.iter().map(|found| {
+        cross_product(found.iter().map(|found| {
             let mut values = Vec::new();
             found.each_leaf(&mut |leaf| values.extend(is_value(leaf).then(|| leaf.clone())));
             encode::entries(&Found::List(values))
         }))
     }
 
-    /// What a row has at the fields, for people: `email "ana@example.org"`.
+    /// Formats a row's indexed values for messages: `email "ana@example.org"`.
     pub fn show(&self, row: &[u8]) -> String {
         let found = self.picker().pick(row).unwrap_or_default();
         let shown = self.fields.iter().zip(&found).map(|(field, found)| {
             let mut value = found.to_json().to_string();
-            if let Some((end, _)) = value.char_indices().nth(MAX_SHOWN) {
+            if let Some((end, _)) = value.char_indices().nth(MAX_DISPLAY_CHARS) {
                 value.truncate(end);
                 value.push('…');
             }
@@ -176,30 +174,30 @@ impl Index {
         shown.collect::<Vec<_>>().join(" and ")
     }
 
-    /// Whether a condition asks each field for one value: then a unique index names one row at most.
+    /// Whether at most one row can match, because the index is unique and the condition fixes each field to one value.
     pub fn names_one(&self, condition: &Condition) -> bool {
         let mut tests = Vec::new();
-        collect(condition, &mut tests);
-        let asks_one = |test: &Test| matches!(test, Test::Eq(value) | Test::Has(value) if *value != Value::Null);
-        let is_asked = |field| tests.iter().any(|(tested, test)| *tested == field && asks_one(test));
-        self.is_unique && self.fields.iter().all(is_asked)
+        collect_conjuncts(condition, &mut tests);
+        let is_equality = |test: &Test| matches!(test, Test::Eq(value) | Test::Has(value) if *value != Value::Null);
+        let is_fixed = |field| tests.iter().any(|(tested, test)| *tested == field && is_equality(test));
+        self.is_unique && self.fields.iter().all(is_fixed)
     }
 
-    /// The same where they lie in the order of this field; `None` where they do not, whatever the index helps. Without ranges all rows
-    /// do.
+    /// Like [`Index::lookup`], but returns `None` unless the scan yields rows sorted by `field`. A result without
+    /// ranges means the whole index.
     pub fn lookup_in_order(&self, condition: &Condition, field: &FieldPath) -> Option<Lookup> {
         let lookup = self.lookup(condition).unwrap_or_default();
         let is_in_order = !self.is_text && self.fields.get(lookup.known) == Some(field) && lookup.ranges.len() <= 1;
         (is_in_order && (lookup.fields == 0 || !lookup.ranges.is_empty())).then_some(lookup)
     }
 
-    /// Where the rows lie that can meet a condition; `None` where the index does not help.
+    /// The ranges to scan for a condition, or `None` if this index cannot serve it.
     pub fn lookup(&self, condition: &Condition) -> Option<Lookup> {
         if self.is_text {
             return None;
         }
         let mut tests = Vec::new();
-        collect(condition, &mut tests);
+        collect_conjuncts(condition, &mut tests);
         let (mut begin, mut known) = (Vec::new(), 0);
         for field in &self.fields {
             let of_field = || {
@@ -220,8 +218,11 @@ impl Index {
             }
             // Different elements of a list can pass different tests, so their ranges must not be intersected.
             let usable = if field.has_lists() { 1 } else { usize::MAX };
-            let ranges = of_field().filter(|test| narrows(test)).take(usable).map(encode::ranges);
-            let Some(ranges) = ranges.reduce(|one, other| in_both(&one, &other)) else {
+            let ranges = of_field()
+                .filter(|test| is_indexable(test))
+                .take(usable)
+                .map(encode::ranges);
+            let Some(ranges) = ranges.reduce(|one, other| intersect(&one, &other)) else {
                 break;
             };
             let within = |range: Range<Vec<u8>>| [&begin[..], &range.start].concat()..[&begin[..], &range.end].concat();
@@ -243,8 +244,8 @@ impl Index {
 
 impl fmt::Display for Index {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, field) in self.fields.iter().enumerate() {
-            write!(f, "{}{field}", if place > 0 { "+" } else { "" })?;
+        for (index, field) in self.fields.iter().enumerate() {
+            write!(f, "{}{field}", if index > 0 { "+" } else { "" })?;
         }
         match self.is_unique {
             true => f.write_str(":unique"),
@@ -259,39 +260,39 @@ impl FromStr for Index {
 
     fn from_str(text: &str) -> Result<Self> {
         let mut lexer = Lexer::new(text, "index")?;
-        let index = Self::read(&mut lexer)?;
-        lexer.end("'+' and another field, ':unique', ':text' or the end")?;
+        let index = Self::parse_next(&mut lexer)?;
+        lexer.expect_end("'+' and another field, ':unique', ':text' or the end")?;
         Ok(index)
     }
 }
 
-/// Each value of one field with each of the next; `None` where that would be very many.
-fn combined(fields: impl Iterator<Item = Vec<Vec<u8>>>) -> Option<Vec<Vec<u8>>> {
+/// The Cartesian product of the fields' entries, or `None` if it exceeds the limits.
+fn cross_product(fields: impl Iterator<Item = Vec<Vec<u8>>>) -> Option<Vec<Vec<u8>>> {
     let mut all = vec![Vec::new()];
     for more in fields {
         if all.len() * more.len() > MAX_ENTRIES {
             return None;
         }
-        if all.iter().chain(&more).map(Vec::len).max() > Some(MAX_BYTES / 2) {
+        if all.iter().chain(&more).map(Vec::len).max() > Some(MAX_ENTRY_BYTES / 2) {
             return None;
         }
-        let with = |begin: &Vec<u8>| more.iter().map(|end| [&begin[..], end].concat()).collect::<Vec<_>>();
+        let with = |prefix: &Vec<u8>| more.iter().map(|end| [&prefix[..], end].concat()).collect::<Vec<_>>();
         all = all.iter().flat_map(with).collect();
     }
     Some(all)
 }
 
-/// The tests that every row has to pass.
-fn collect<'c>(condition: &'c Condition, tests: &mut Vec<(&'c FieldPath, &'c Test)>) {
+/// Collects the tests that every matching row must pass.
+fn collect_conjuncts<'c>(condition: &'c Condition, tests: &mut Vec<(&'c FieldPath, &'c Test)>) {
     match condition {
         Condition::Test { field, test } => tests.push((field, test)),
-        Condition::And(parts) => parts.iter().for_each(|part| collect(part, tests)),
+        Condition::And(parts) => parts.iter().for_each(|part| collect_conjuncts(part, tests)),
         Condition::All | Condition::Or(_) | Condition::Not(_) => {}
     }
 }
 
-/// Whether an index helps with a test. A search inside strings has to read all of them.
-fn narrows(test: &Test) -> bool {
+/// Whether a test can narrow an index scan. A substring search has to read every string.
+fn is_indexable(test: &Test) -> bool {
     match test.extended() {
         Some(ExtendedTest::Like(pattern)) => !pattern.prefix().is_empty(),
         Some(ExtendedTest::Between(..)) => true,
@@ -299,8 +300,8 @@ fn narrows(test: &Test) -> bool {
     }
 }
 
-/// What lies in one of each. Both are in order.
-pub(crate) fn in_both(one: &[Range<Vec<u8>>], other: &[Range<Vec<u8>>]) -> Vec<Range<Vec<u8>>> {
+/// Intersects two sorted lists of ranges.
+pub(crate) fn intersect(one: &[Range<Vec<u8>>], other: &[Range<Vec<u8>>]) -> Vec<Range<Vec<u8>>> {
     let mut both = Vec::new();
     let (mut a, mut b) = (0, 0);
     while let (Some(one), Some(other)) = (one.get(a), other.get(b)) {
@@ -335,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_help_from_the_first_on() {
+    fn lookup_uses_leftmost_prefix_of_fields() {
         let both = ["city", "age"];
         assert_eq!(lookup(&both, "city = 'Oslo'"), Some((1, 1, 1)));
         assert_eq!(
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_lie_in_the_order_of_the_field_behind_those_that_are_known() {
+    fn lookup_is_sorted_by_field_after_equality_prefix() {
         let in_order = |condition: &str, field: &str| {
             let index = index(&["city", "age"]);
             let lookup = index.lookup_in_order(&condition.parse().unwrap(), &field.parse().unwrap())?;
@@ -380,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_read_as_it_is_written() {
+    fn index_list_round_trips_through_text() {
         let list = Index::list(r#" city+age, address.zip:unique  "first name" + a"#).unwrap();
         assert_eq!(Index::text(&list), r#"city+age address.zip:unique "first name"+a"#);
         assert!(list[1].is_unique() && list[1].clone().plain() == index(&["address.zip"]));
@@ -394,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_with_endless_lists_has_no_entries_of_its_own() {
+    fn entries_returns_none_above_entry_limit() {
         let index = index(&["a", "b"]);
         let list = |length: usize| format!("[{}]", (0..length).map(|n| n.to_string()).collect::<Vec<_>>().join(","));
         let entries = |a, b| {
@@ -409,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_keeps_what_can_be_compared() {
+    fn uniqueness_applies_only_to_non_null_scalars() {
         let index = index(&["a", "b"]).unique();
         let kept = |row: &str| {
             let found = index.picker().pick(row.as_bytes()).unwrap();
@@ -452,7 +453,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(4000))]
 
         #[test]
-        fn a_row_that_meets_the_condition_lies_where_it_is_looked_up(
+        fn lookup_ranges_cover_every_matching_row(
             row in (value(), value()),
             tests in prop::collection::vec(("[ab]", test()), 1..4),
         ) {

@@ -1,4 +1,4 @@
-//! Fields that stand in a row's key. Its value may lack them, or have others: then the key counts.
+//! Row fields that are stored in the key. The key takes precedence if the value omits or contradicts them.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,17 +11,17 @@ use crate::{
     Condition, Error, FieldPath, Found, KeyFormat, KvRow, Number, Order, Picker, Result, Shape, Test, Value, Values,
 };
 
-/// The fields that a key is made of, in their order. As text `shop, number json`: the second one is a number, `true` or `false`
-/// where its text in the key is one; the first is always text.
+/// The fields that make up a key, in order. In the string form `shop, number json`, `shop` is always a string, and
+/// `number` is a number or boolean if it parses as one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KeyFields {
     paths: Vec<FieldPath>,
-    /// Which of them are text, whatever that looks like.
+    /// For each field, whether it is always a string, even if it looks like a number or boolean.
     are_text: Vec<bool>,
 }
 
 impl KeyFields {
-    /// The fields of these names, each with whether it is text.
+    /// Takes each field's name, and whether it is always a string.
     pub fn new<'n>(fields: impl IntoIterator<Item = (&'n str, bool)>) -> Self {
         let (paths, are_text) = fields
             .into_iter()
@@ -30,57 +30,64 @@ impl KeyFields {
         KeyFields { paths, are_text }
     }
 
-    /// The fields.
+    /// The paths of the key fields, in key order.
     pub fn paths(&self) -> &[FieldPath] {
         &self.paths
     }
 
-    /// The key that a row has to have to meet a condition, if that names one.
+    /// The only key that can match, if the condition fixes every key field.
     pub fn key(&self, condition: &Condition) -> Option<Vec<u8>> {
-        let texts = self.paths.iter().map(|field| text(asked(condition, field)?));
-        self.joined(&texts.collect::<Option<Vec<_>>>()?)
+        let texts = self
+            .paths
+            .iter()
+            .map(|field| key_text(required_value(condition, field)?));
+        self.join_key(&texts.collect::<Option<Vec<_>>>()?)
     }
 
-    /// What the keys begin with of all rows that meet a condition: the first fields of the key, where it names these alone.
+    /// The key prefix of all matching rows, if the condition fixes some leading key fields but not all. Otherwise
+    /// empty.
     pub fn prefix(&self, condition: &Condition) -> Vec<u8> {
-        let fields = self.paths.iter().map(|field| text(asked(condition, field)?));
+        let fields = self
+            .paths
+            .iter()
+            .map(|field| key_text(required_value(condition, field)?));
         let mut texts: Vec<_> = fields.map_while(|text| text).collect();
         if texts.is_empty() || texts.len() == self.paths.len() {
             return Vec::new();
         }
         texts.push("");
-        self.joined(&texts).unwrap_or_default()
+        self.join_key(&texts).unwrap_or_default()
     }
 
-    fn joined(&self, texts: &[&str]) -> Option<Vec<u8>> {
+    fn join_key(&self, texts: &[&str]) -> Option<Vec<u8>> {
         match texts {
             [] => None,
             [one] => Some(one.as_bytes().to_vec()),
-            several => format(several.len()).ok()?.join(several).ok(),
+            several => string_format(several.len()).ok()?.join(several).ok(),
         }
     }
 
-    /// Whether a value that has this at these fields has there what the key has. It may say no where it does, and never the other way
-    /// round.
+    /// Whether the key fields extracted from a value agree with the key. False negatives are possible, false positives
+    /// are not.
     pub fn agree(&self, key: &[u8], found: &[Found<'_>]) -> bool {
         let Ok(key) = str::from_utf8(key) else { return false };
         match (found, &self.are_text[..]) {
-            ([found], [is_text]) => *found == of_text(key, *is_text),
+            ([found], [is_text]) => *found == parse_field(key, *is_text),
             _ => {
-                // What is escaped is something else than it seems.
+                // Escaped fields cannot be compared without decoding them.
                 let is_plain = !key.contains('%') && key.split('/').count() == found.len();
                 let texts = key.split('/').zip(&self.are_text);
                 is_plain
                     && texts
                         .zip(found)
-                        .all(|((text, is_text), found)| *found == of_text(text, *is_text))
+                        .all(|((text, is_text), found)| *found == parse_field(text, *is_text))
             }
         }
     }
 
-    /// These fields as an object, read from a key.
-    fn of_key(&self, key: &[u8]) -> Result<Map<String, Json>> {
-        let texts = format(self.paths.len())?.split(key)?;
+    /// Decodes a key into a JSON object of its fields.
+    fn decode_key(&self, key: &[u8]) -> Result<Map<String, Json>> {
+        let texts = string_format(self.paths.len())?.split(key)?;
         let fields = self.paths.iter().zip(&self.are_text).zip(texts);
         let field = |((path, is_text), text): ((&FieldPath, &bool), String)| {
             let json = serde_json::from_str(&text).ok();
@@ -91,28 +98,28 @@ impl KeyFields {
     }
 }
 
-/// The value that a field of the row has to have.
-fn asked<'c>(condition: &'c Condition, asked_of: &FieldPath) -> Option<&'c Value> {
+/// The value that the condition requires `target` to equal, if any.
+fn required_value<'c>(condition: &'c Condition, target: &FieldPath) -> Option<&'c Value> {
     match condition {
         Condition::Test {
             field,
             test: Test::Eq(value),
-        } if field == asked_of => Some(value),
-        Condition::And(parts) => parts.iter().find_map(|part| asked(part, asked_of)),
+        } if field == target => Some(value),
+        Condition::And(parts) => parts.iter().find_map(|part| required_value(part, target)),
         _ => None,
     }
 }
 
-/// As a key has it. A number can be written in several ways there, so it names no key.
-fn text(value: &Value) -> Option<&str> {
+/// The value's text in a key. Only strings qualify, because a number has several possible spellings.
+fn key_text(value: &Value) -> Option<&str> {
     match value {
         Value::Text(text) => Some(text),
         Value::Null | Value::Bool(_) | Value::Number(_) => None,
     }
 }
 
-/// What a field of the key has in a row, from its text.
-fn of_text(text: &str, is_text: bool) -> Found<'_> {
+/// Converts the text of a key field to its value in the row.
+fn parse_field(text: &str, is_text: bool) -> Found<'_> {
     let json = if is_text { None } else { serde_json::from_str(text).ok() };
     match json {
         Some(Json::Number(_)) => Number::parse(text).map_or(Found::Other, Found::Number),
@@ -121,15 +128,15 @@ fn of_text(text: &str, is_text: bool) -> Found<'_> {
     }
 }
 
-/// Any text in each field.
-fn format(fields: usize) -> Result<KeyFormat> {
+/// A key format that consists of `fields` strings.
+fn string_format(fields: usize) -> Result<KeyFormat> {
     vec!["string"; fields].join("/").parse()
 }
 
 impl fmt::Display for KeyFields {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (field, is_text)) in self.paths.iter().zip(&self.are_text).enumerate() {
-            let comma = if place > 0 { ", " } else { "" };
+        for (index, (field, is_text)) in self.paths.iter().zip(&self.are_text).enumerate() {
+            let comma = if index > 0 { ", " } else { "" };
             write!(f, "{comma}{field}{}", if *is_text { "" } else { " json" })?;
         }
         Ok(())
@@ -150,14 +157,14 @@ impl FromStr for KeyFields {
             fields.paths.push(field);
             fields.are_text.push(!lexer.keyword("json"));
             if !lexer.symbol(",") {
-                lexer.end("'json', ',' or the end")?;
+                lexer.expect_end("'json', ',' or the end")?;
                 return Ok(fields);
             }
         }
     }
 }
 
-/// Rows as they are stored, with the fields that the key has.
+/// The [`Shape`] of untyped rows: the stored value, with the key fields merged in.
 #[derive(Debug, Clone)]
 pub struct AsStored {
     values: Values,
@@ -166,7 +173,7 @@ pub struct AsStored {
 }
 
 impl AsStored {
-    /// Rows with such values, whose keys are made of these fields, if that is known.
+    /// Creates the shape. `fields` is empty if the key fields are unknown.
     pub fn new(values: Values, fields: KeyFields) -> Self {
         AsStored {
             values,
@@ -191,28 +198,28 @@ impl Shape for AsStored {
         if self.fields.paths.is_empty() {
             return Ok(Some(Cow::Borrowed(value)));
         }
-        let unfit = |error: Error| error.in_row(key);
-        let found = self.picker.pick(value).map_err(unfit)?;
+        let decode_error = |error: Error| error.in_row(key);
+        let found = self.picker.pick(value).map_err(decode_error)?;
         if self.fields.agree(key, &found) {
             return Ok(Some(Cow::Borrowed(value)));
         }
-        let of_key = Json::Object(self.fields.of_key(key).map_err(unfit)?).to_string();
+        let of_key = Json::Object(self.fields.decode_key(key).map_err(decode_error)?).to_string();
         crate::merge(value, of_key.as_bytes())
             .map(|whole| Some(whole.into()))
-            .map_err(unfit)
+            .map_err(decode_error)
     }
 
     fn read(&self, row: KvRow) -> Result<KvRow> {
         Ok(row)
     }
 
-    /// The key's fields decide between equal rows, by their types.
+    /// Breaks ties by the typed values of the key fields.
     fn whole_order(&self, order: &[Order]) -> Vec<Order> {
         by_key_at_last(order, &self.fields)
     }
 }
 
-/// An order in which the fields of the key decide between rows that are equal in it. Without an order their text does.
+/// Appends the key fields to a sort order as tie-breakers. An empty order stays empty, which sorts by the key itself.
 pub fn by_key_at_last(order: &[Order], key: &KeyFields) -> Vec<Order> {
     let key = key.paths.iter().filter(|_| !order.is_empty()).map(|field| Order {
         field: field.clone(),
@@ -226,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_read_as_they_are_written() {
+    fn key_fields_round_trip_through_text() {
         for text in ["id", "shop, number json", "\"a b\" json, json"] {
             assert_eq!(text.parse::<KeyFields>().unwrap().to_string(), text);
         }
@@ -236,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_gets_what_the_key_has() {
+    fn key_fields_override_stored_value() {
         let rows = AsStored::new(Values::Json, "shop, number json, part json".parse().unwrap());
         let json = |key: &str, value: &str| {
             let whole = rows.json(key.as_bytes(), value.as_bytes()).unwrap().unwrap();
@@ -246,7 +253,7 @@ mod tests {
         assert_eq!(json("7%2Fb/8/x", r#"{"a":1}"#), whole);
         assert_eq!(json("7%2Fb/8/x", r#"{"a":1,"shop":null,"number":8}"#), whole);
         assert_eq!(json("7%2Fb/8/x", r#"{"a":1,"shop":7,"number":9,"part":"x"}"#), whole);
-        // Whoever wrote it took the key apart without reading it.
+        // The producer split the key without unescaping it.
         assert_eq!(
             json("7%2Fb/8/x", r#"{"a":1,"shop":"7%2Fb","number":8,"part":"x"}"#),
             whole
@@ -255,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_names_a_key_or_its_beginning() {
+    fn derives_key_or_prefix_from_condition() {
         let fields: KeyFields = "shop, part".parse().unwrap();
         let key = |condition: &str| fields.key(&condition.parse().unwrap());
         assert_eq!(key("shop = 'a/b' and part = 'c' and n = 1"), Some(b"a%2Fb/c".to_vec()));

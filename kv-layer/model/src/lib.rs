@@ -61,7 +61,7 @@ pub use watch::{Change, From, WatchPlace};
 pub use watch_filter::WatchFilter;
 pub use watch_group::check_group;
 
-// Released names.
+// Aliases that keep the released API's names working.
 pub use self::{
     PredicateRead as Searched, QuerySnapshot as Seen, SearchTerms as Sought, TermStatistics as Census,
     WatchFilter as Sieve,

@@ -1,89 +1,99 @@
 //! Partial updates of a row: JSON Merge Patch, RFC 7396.
 //!
-//! Fields that are not named keep their bytes and their places.
+//! Fields that the patch does not mention keep their exact text and position.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 use crate::{Result, json};
 
-/// So deep a change may go.
-const DEEPEST: usize = 100;
-/// So many fields are tried one by one where a row does not read with all of them.
-const MAX_TRIED: usize = 100;
+/// Maximum nesting depth of a patch.
+const MAX_DEPTH: usize = 100;
+/// Maximum number of fields to try individually if a row does not deserialize with all its unknown fields.
+const MAX_FIELDS_TRIED: usize = 100;
 
-/// A row with the fields of `change`: each takes the place of the row's own, an object is merged into the one there, `null`
-/// takes a field away.
-pub fn merge(row: &[u8], change: &[u8]) -> Result<Vec<u8>> {
-    let (row, change) = (
+/// Applies a merge patch to a row: values replace the row's fields, objects are merged recursively, and `null` removes
+/// a field.
+pub fn merge(row: &[u8], patch: &[u8]) -> Result<Vec<u8>> {
+    let (row, patch) = (
         Object::parse("the stored row", row)?,
-        Object::parse("the patch", change)?,
+        Object::parse("the patch", patch)?,
     );
-    merged(row, change, DEEPEST).map(String::into_bytes)
+    apply_patch(row, patch, MAX_DEPTH).map(String::into_bytes)
 }
 
-/// `new`, with the fields that `stored` has and `known` does not: whoever wrote `known` of the stored row does not know them. Those
-/// are left out with which the row does not read any more (`reads`), such as a field under an older name. `None` where there are
-/// none.
-pub fn with_unknown(new: &[u8], known: &[u8], stored: &[u8], reads: impl Fn(&[u8]) -> bool) -> Result<Option<Vec<u8>>> {
-    let Some(whole) = with_all(new, known, stored)? else {
+/// Returns `new` plus the fields that the writer's type does not know: those in `stored` but not in `known`, which is
+/// the stored row as that type serializes it. Drops fields that make `decodes` fail, such as a field under its former
+/// name. Returns `None` if there is nothing to add.
+pub fn with_unknown(
+    new: &[u8],
+    known: &[u8],
+    stored: &[u8],
+    decodes: impl Fn(&[u8]) -> bool,
+) -> Result<Option<Vec<u8>>> {
+    let Some(whole) = with_all_unknown(new, known, stored)? else {
         return Ok(None);
     };
-    if reads(&whole) {
+    if decodes(&whole) {
         return Ok(Some(whole));
     }
-    // One after the other: each is there or not.
-    let (mut kept, mut any) = (new.to_vec(), false);
-    for (name, value) in Object::parse("the stored row", stored)?.into_fields().take(MAX_TRIED) {
+    // Add the fields one at a time, keeping those with which the row still decodes.
+    let (mut kept, mut changed) = (new.to_vec(), false);
+    for (name, value) in Object::parse("the stored row", stored)?
+        .into_fields()
+        .take(MAX_FIELDS_TRIED)
+    {
         let mut one = Object::default();
         one.set(name, Some(value));
-        if let Some(with_one) = with_all(&kept, known, one.into_json().as_bytes())?.filter(|with_one| reads(with_one)) {
-            (kept, any) = (with_one, true);
+        if let Some(with_one) =
+            with_all_unknown(&kept, known, one.into_json().as_bytes())?.filter(|with_one| decodes(with_one))
+        {
+            (kept, changed) = (with_one, true);
         }
     }
-    Ok(any.then_some(kept))
+    Ok(changed.then_some(kept))
 }
 
-fn with_all(new: &[u8], known: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>> {
+fn with_all_unknown(new: &[u8], known: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>> {
     let (new, known) = (Object::parse("the row", new)?, Object::parse("the row", known)?);
-    Ok(add_unknown(new, &known, Object::parse("the stored row", stored)?, DEEPEST).map(String::into_bytes))
+    Ok(add_unknown(new, &known, Object::parse("the stored row", stored)?, MAX_DEPTH).map(String::into_bytes))
 }
 
-/// `None` if there are no unknown fields.
-fn add_unknown<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, deep: usize) -> Option<String> {
-    let mut any = false;
+/// Returns `None` if there are no unknown fields.
+fn add_unknown<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, depth: usize) -> Option<String> {
+    let mut changed = false;
     for (name, value) in stored.into_fields() {
         let replacement = match (new.get(&name), known.get(&name)) {
             (None, None) => Some(value),
-            // A list that was left as it was keeps what its elements have beyond what is known.
+            // If the writer did not change an array, keep the stored one, including its elements' unknown fields.
             (Some(of_new), Some(of_known)) if value.starts_with('[') && of_new == of_known => {
                 Some(value).filter(|value| value != of_new)
             }
-            (Some(of_new), Some(of_known)) if deep > 0 => match [of_new, of_known, &*value].map(Object::of) {
-                [Some(new), Some(known), Some(stored)] => add_unknown(new, &known, stored, deep - 1).map(Cow::Owned),
+            (Some(of_new), Some(of_known)) if depth > 0 => match [of_new, of_known, &*value].map(Object::from_json) {
+                [Some(new), Some(known), Some(stored)] => add_unknown(new, &known, stored, depth - 1).map(Cow::Owned),
                 _ => None,
             },
             _ => None,
         };
         if replacement.is_some() {
             new.set(name, replacement);
-            any = true;
+            changed = true;
         }
     }
-    any.then(|| new.into_json())
+    changed.then(|| new.into_json())
 }
 
-fn merged<'j>(mut object: Object<'j>, change: Object<'j>, deep: usize) -> Result<String> {
-    if deep == 0 {
-        bail!("the patch is nested more than {DEEPEST} levels deep");
+fn apply_patch<'j>(mut object: Object<'j>, patch: Object<'j>, depth: usize) -> Result<String> {
+    if depth == 0 {
+        bail!("the patch is nested more than {MAX_DEPTH} levels deep");
     }
-    for (name, value) in change.into_fields() {
+    for (name, value) in patch.into_fields() {
         let value = match &*value {
             "null" => None,
             inner if inner.starts_with('{') => {
                 let old = object.get(&name).filter(|old| old.starts_with('{')).unwrap_or("{}");
                 let old = Object::parse("a field of the stored row", old.as_bytes())?;
-                Some(merged(old, Object::parse("the patch", inner.as_bytes())?, deep - 1)?.into())
+                Some(apply_patch(old, Object::parse("the patch", inner.as_bytes())?, depth - 1)?.into())
             }
             _ => Some(value),
         };
@@ -92,17 +102,17 @@ fn merged<'j>(mut object: Object<'j>, change: Object<'j>, deep: usize) -> Result
     Ok(object.into_json())
 }
 
-/// An object's fields in their order, each once. Values are JSON text.
+/// An object's distinct fields in document order. Values are JSON text.
 #[derive(Default)]
 struct Object<'j> {
-    /// Without a value where one was taken away.
+    /// A removed field has the value `None`.
     fields: Vec<(Cow<'j, str>, Option<Cow<'j, str>>)>,
-    places: HashMap<Cow<'j, str>, usize>,
+    positions: HashMap<Cow<'j, str>, usize>,
 }
 
 impl<'j> Object<'j> {
     /// If a name is repeated, its last value wins.
-    fn of(text: &'j str) -> Option<Self> {
+    fn from_json(text: &'j str) -> Option<Self> {
         let mut object = Object::default();
         for (name, value) in json::members(text)? {
             object.set(name, Some(value.into()));
@@ -111,20 +121,20 @@ impl<'j> Object<'j> {
     }
 
     fn parse(what: &str, bytes: &'j [u8]) -> Result<Self> {
-        let object = str::from_utf8(bytes).ok().and_then(Object::of);
+        let object = str::from_utf8(bytes).ok().and_then(Object::from_json);
         object.ok_or_else(|| json::not_an_object(what, bytes))
     }
 
     fn get(&self, name: &str) -> Option<&str> {
-        let (_, value) = &self.fields[*self.places.get(name)?];
+        let (_, value) = &self.fields[*self.positions.get(name)?];
         value.as_deref()
     }
 
     fn set(&mut self, name: Cow<'j, str>, value: Option<Cow<'j, str>>) {
-        match self.places.get(&name) {
-            Some(place) => self.fields[*place].1 = value,
+        match self.positions.get(&name) {
+            Some(index) => self.fields[*index].1 = value,
             None => {
-                self.places.insert(name.clone(), self.fields.len());
+                self.positions.insert(name.clone(), self.fields.len());
                 self.fields.push((name, value));
             }
         }
@@ -147,14 +157,14 @@ impl<'j> Object<'j> {
 
 #[cfg(test)]
 mod tests {
-    fn merge(row: &str, change: &str) -> String {
-        String::from_utf8(super::merge(row.as_bytes(), change.as_bytes()).unwrap()).unwrap()
+    fn merge(row: &str, patch: &str) -> String {
+        String::from_utf8(super::merge(row.as_bytes(), patch.as_bytes()).unwrap()).unwrap()
     }
 
-    /// The cases of RFC 7396, Appendix A, whose both sides are objects.
+    /// The examples in RFC 7396, Appendix A, in which both inputs are objects.
     #[test]
-    fn changes_are_merged_as_the_standard_says() {
-        for (row, change, expected) in [
+    fn merge_follows_rfc_7396() {
+        for (row, patch, expected) in [
             (r#"{"a":"b"}"#, r#"{"a":"c"}"#, r#"{"a":"c"}"#),
             (r#"{"a":"b"}"#, r#"{"b":"c"}"#, r#"{"a":"b","b":"c"}"#),
             (r#"{"a":"b"}"#, r#"{"a":null}"#, "{}"),
@@ -170,12 +180,12 @@ mod tests {
             (r#"{"e":null}"#, r#"{"a":1}"#, r#"{"e":null,"a":1}"#),
             ("{}", r#"{"a":{"bb":{"ccc":null}}}"#, r#"{"a":{"bb":{}}}"#),
         ] {
-            assert_eq!(merge(row, change), expected, "{row} {change}");
+            assert_eq!(merge(row, patch), expected, "{row} {patch}");
         }
     }
 
     #[test]
-    fn other_fields_keep_their_bytes_and_places() {
+    fn unpatched_fields_keep_text_and_position() {
         let row = r#"{"z":1.10,"big":123456789012345678901234567890,"a":{"y":"\u00e9","x":2},"n":1}"#;
         assert_eq!(
             merge(row, r#"{"n":2,"a":{"x":3}}"#),
@@ -185,8 +195,8 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_a_writer_does_not_know_stay() {
-        // As a type that also reads `old` where it has `name`.
+    fn preserves_fields_unknown_to_writer() {
+        // Simulates a type in which `old` is an alias of `name`.
         let reads = |json: &[u8]| {
             let json = str::from_utf8(json).unwrap();
             !(json.contains("\"old\"") && json.contains("\"name\""))
@@ -218,20 +228,17 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_merged_is_an_error() {
-        let deep = format!("{}1{}", r#"{"a":"#.repeat(200), "}".repeat(200));
-        for (row, change) in [
+    fn rejects_malformed_or_too_deep_input() {
+        let depth = format!("{}1{}", r#"{"a":"#.repeat(200), "}".repeat(200));
+        for (row, patch) in [
             ("{}", "[]"),
             ("{}", "x"),
             ("{}", "{"),
             ("[1]", "{}"),
             ("{\"a\":}", "{}"),
-            ("{}", deep.as_str()),
+            ("{}", depth.as_str()),
         ] {
-            assert!(
-                super::merge(row.as_bytes(), change.as_bytes()).is_err(),
-                "{row} {change}"
-            );
+            assert!(super::merge(row.as_bytes(), patch.as_bytes()).is_err(), "{row} {patch}");
         }
         assert!(super::merge(b"{}", b"{\"\xff\":1}").is_err());
     }

@@ -1,4 +1,4 @@
-//! In which order a search gives its rows.
+//! The sort order of query results.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -6,21 +6,19 @@ use std::fmt;
 use crate::condition::Lexer;
 use crate::{FieldPath, Found, Result};
 
-/// The most fields of an order.
 const MAX_FIELDS: usize = 16;
 
-/// One field that rows are sorted by. As text `age desc` or `age`.
+/// A sort field and direction, written `age desc` or `age`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
-    /// The field.
+    /// The field to sort by.
     pub field: FieldPath,
     /// Whether the greatest value comes first.
     pub descending: bool,
 }
 
 impl Order {
-    /// Reads a list such as `age desc, name`: where rows are equal in the first field, the next decides. A blank text
-    /// is an empty list.
+    /// Parses a list such as `age desc, name`, in which later fields break ties. Blank input is an empty list.
     pub fn parse(text: &str) -> Result<Vec<Self>> {
         let mut lexer = Lexer::new(text, "order")?;
         let mut orders = Vec::new();
@@ -41,19 +39,19 @@ impl Order {
             }
             orders.push(Order { field, descending });
             if !lexer.symbol(",") {
-                lexer.end("'asc', 'desc', ',' or the end")?;
+                lexer.expect_end("'asc', 'desc', ',' or the end")?;
                 return Ok(orders);
             }
         }
     }
 
-    /// Writes a list as [`Order::parse`] reads it.
+    /// Formats a list for [`Order::parse`].
     pub fn text(orders: &[Self]) -> String {
         let orders: Vec<_> = orders.iter().map(Self::to_string).collect();
         orders.join(", ")
     }
 
-    /// Which of two rows comes first, by what each has at the fields of the list.
+    /// Compares two rows, given their values in the sort fields.
     pub fn compare(orders: &[Self], one: &[Found<'_>], other: &[Found<'_>]) -> Ordering {
         let by_field = orders.iter().zip(one.iter().zip(other)).map(|(order, (one, other))| {
             let ascending = one.order(other);
@@ -80,7 +78,7 @@ mod tests {
     use crate::Picker;
 
     #[test]
-    fn an_order_is_read_as_it_is_written() {
+    fn order_round_trips_through_text() {
         let orders = Order::parse(" age DESC ,address.zip asc, \"desc\"\"\" ").unwrap();
         assert_eq!(Order::text(&orders), "age desc, address.zip, \"desc\"\"\"");
         assert_eq!(Order::parse(&Order::text(&orders)), Ok(orders));
@@ -106,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_field_decides_between_equal_ones() {
+    fn later_fields_break_ties() {
         let orders = Order::parse("age desc, name").unwrap();
         let picker = Picker::new(orders.iter().map(|order| &order.field));
         let mut rows = [

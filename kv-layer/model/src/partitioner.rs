@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::{Error, Result};
 
-/// How a key's partition is found: the setting `kv.partitioner`.
+/// The hash that maps keys to partitions, set by `kv.partitioner`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum KeyPartitioner {
@@ -22,7 +22,7 @@ impl KeyPartitioner {
     /// All partitioners, the default first.
     pub const ALL: &[Self] = &[Self::Murmur2, Self::Crc32, Self::Fnv1a];
 
-    /// The partition of a key in a topic with so many partitions. Fewer than one count as one.
+    /// Returns the key's partition. A partition count below 1 is treated as 1.
     pub fn partition(self, key: &[u8], partitions: i32) -> i32 {
         match self {
             Self::Murmur2 => Partitioner::Murmur2.partition(key, partitions),
@@ -32,7 +32,7 @@ impl KeyPartitioner {
         }
     }
 
-    /// The clients that use it by default.
+    /// Names the clients that use this partitioner by default.
     pub fn clients(self) -> &'static str {
         match self {
             Self::Murmur2 => "Java clients",
@@ -41,7 +41,7 @@ impl KeyPartitioner {
         }
     }
 
-    /// How to make a producer use it.
+    /// Explains how to configure a producer for this partitioner.
     pub fn producer_advice(self) -> &'static str {
         match self {
             Self::Murmur2 => "partition as Java clients do (librdkafka: partitioner=murmur2_random)",
@@ -74,18 +74,18 @@ impl FromStr for KeyPartitioner {
     }
 }
 
-/// The first two values of [`KeyPartitioner`]. This enum is exhaustive, so it cannot get the later ones.
+/// The first two variants of [`KeyPartitioner`]. This enum is exhaustive, so adding variants would break its users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Partitioner {
-    /// `murmur2`: as the clients in Java, franz-go and kafka-python do.
+    /// `murmur2`: the default of the Java client, franz-go and kafka-python.
     #[default]
     Murmur2,
-    /// `crc32`: as librdkafka does, and the clients that are built on it.
+    /// `crc32`: the default of librdkafka and the clients built on it.
     Crc32,
 }
 
 impl Partitioner {
-    /// The partition of a key in a topic with so many partitions. Fewer than one count as one.
+    /// Returns the key's partition. A partition count below 1 is treated as 1.
     pub fn partition(self, key: &[u8], partitions: i32) -> i32 {
         let partitions = partitions.max(1);
         match self {
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn murmur2_gives_what_kafka_gives() {
+    fn murmur2_matches_kafka() {
         for (key, hash) in [
             ("21", -973_932_308),
             ("foobar", -790_332_482),
@@ -176,8 +176,8 @@ mod tests {
     }
 
     #[test]
-    fn a_key_has_its_partition() {
-        // 479470107 and, without its sign bit, -973932308.
+    fn maps_keys_to_expected_partitions() {
+        // The hashes are 479470107 and -973932308, whose sign bit is dropped.
         assert_eq!(Partitioner::Murmur2.partition(b"abc", 100), 7);
         assert_eq!(Partitioner::Murmur2.partition(b"21", 1000), 340);
         // The check value of CRC-32 is 0xCBF43926, 3421780262.

@@ -8,20 +8,19 @@ use serde_json::value::RawValue;
 use crate::condition::Lexer;
 use crate::{FieldPath, KvRow, Result, Value, json};
 
-/// The most fields of one list.
 const MAX_COLUMNS: usize = 64;
 
-/// A field, and what counts where a row lacks it or has `null` there. As text `age`, or `role or 'guest'`.
+/// A field with an optional default, written `age` or `role or 'guest'`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
-    /// The field.
+    /// The field to read.
     pub field: FieldPath,
-    /// What stands for nothing.
+    /// The default, used if the field is missing or `null`.
     pub missing: Value,
 }
 
 impl Column {
-    /// Reads a list such as `city, age or 0`.
+    /// Parses a list such as `city, age or 0`.
     pub fn parse(text: &str) -> Result<Vec<Self>> {
         let mut lexer = Lexer::new(text, "list of fields")?;
         let mut columns = Vec::new();
@@ -38,13 +37,13 @@ impl Column {
             }
             columns.push(Column { field, missing });
             if !lexer.symbol(",") {
-                lexer.end("'or', ',' or the end")?;
+                lexer.expect_end("'or', ',' or the end")?;
                 return Ok(columns);
             }
         }
     }
 
-    /// Writes a list as [`Column::parse`] reads it.
+    /// Formats a list for [`Column::parse`].
     pub fn text(columns: &[Self]) -> String {
         let columns: Vec<_> = columns.iter().map(Self::to_string).collect();
         columns.join(", ")
@@ -62,20 +61,20 @@ impl fmt::Display for Column {
     }
 }
 
-/// The only fields that are wanted of rows. As text `id, address.zip`.
+/// A projection: the fields to return, written `id, address.zip`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Select(pub Vec<FieldPath>);
 
 impl Select {
-    /// The row with these alone.
+    /// Removes all but the selected fields from a row.
     pub fn of(&self, mut row: KvRow) -> Result<KvRow> {
         row.value = RawFields::of(&row.value)?.only(&self.0).into();
         Ok(row)
     }
 
-    /// Names them in the explanation of a search, behind the table's name.
-    pub fn explain(&self, search: &str) -> String {
-        let (table, rest) = search.split_at(search.find(char::is_whitespace).unwrap_or(search.len()));
+    /// Inserts the projection into a query plan, after the table name.
+    pub fn explain(&self, plan: &str) -> String {
+        let (table, rest) = plan.split_at(plan.find(char::is_whitespace).unwrap_or(plan.len()));
         format!("{table}  select {self}{rest}")
     }
 }
@@ -87,17 +86,17 @@ impl fmt::Display for Select {
     }
 }
 
-/// The fields of a JSON object, each as it is written.
+/// The fields of a JSON object, with unparsed values.
 pub struct RawFields<'r>(BTreeMap<String, &'r RawValue>);
 
 impl<'r> RawFields<'r> {
-    /// Those of a row's text.
+    /// Splits a row's JSON into its top-level fields.
     pub fn of(row: &'r [u8]) -> Result<Self> {
         let fields = serde_json::from_slice(row).map_err(|_| json::not_an_object("the value", row))?;
         Ok(RawFields(fields))
     }
 
-    /// What stands at a field, unless that is nothing.
+    /// The field's value, or `None` if it is missing or `null`.
     pub fn at(&self, field: &FieldPath) -> Option<&'r RawValue> {
         let (outermost, inner) = field.names().split_first()?;
         let inside = |value: &'r RawValue, name| Self::of(value.get().as_bytes()).ok()?.0.remove(name);
@@ -105,14 +104,14 @@ impl<'r> RawFields<'r> {
         (value.get() != "null").then_some(value)
     }
 
-    /// The row with these fields alone, each where it was. Those that it lacks are left out.
+    /// Returns JSON with only these fields, preserving their nesting. Missing fields are omitted.
     pub fn only(&self, fields: &[FieldPath]) -> String {
         let paths: Vec<_> = fields.iter().map(FieldPath::names).collect();
-        self.cut(&paths)
+        self.project(&paths)
     }
 
-    /// The paths bound how deep this goes.
-    fn cut(&self, paths: &[&[String]]) -> String {
+    /// The path length bounds the recursion.
+    fn project(&self, paths: &[&[String]]) -> String {
         let kept = self.0.iter().filter_map(|(name, value)| {
             let inner = paths
                 .iter()
@@ -121,7 +120,7 @@ impl<'r> RawFields<'r> {
             let value = match inner.iter().any(|path| path.is_empty()) {
                 true => value.get().to_owned(),
                 false if inner.is_empty() => return None,
-                false => RawFields::of(value.get().as_bytes()).ok()?.cut(&inner),
+                false => RawFields::of(value.get().as_bytes()).ok()?.project(&inner),
             };
             Some(format!("{}:{value}", serde_json::Value::from(name.as_str())))
         });

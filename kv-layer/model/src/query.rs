@@ -4,33 +4,33 @@ use std::borrow::Cow;
 
 use crate::{Condition, Cursor, Error, Filter, KeyFields, KeyFormat, KvRow, Order, Result, Revision, Select};
 
-/// What a search is for.
+/// A query on one table.
 #[derive(Debug, Clone)]
 pub struct Find {
-    /// The rows that are meant.
+    /// The condition that rows must match.
     pub condition: Condition,
-    /// The only row that can meet it, where that is known.
+    /// The only key that can match, if known.
     pub key: Option<Vec<u8>>,
-    /// Fields that stored rows can leave out, for they stand in the key: an index over one would miss rows.
+    /// The key fields. Stored values may omit them, so an index on one of them would miss rows.
     pub in_key: KeyFields,
-    /// Only rows whose keys begin so.
+    /// Restricts the query to keys with this prefix.
     pub prefix: Vec<u8>,
-    /// What they are sorted by. The key decides between rows that are equal in it.
+    /// The sort order. Ties are broken by key.
     pub order: Vec<Order>,
-    /// At most so many.
+    /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// Together at most so many bytes, if it is not a single row.
+    /// Maximum total size of the rows in bytes. A single row may exceed it.
     pub most_bytes: usize,
-    /// Only what comes behind this place. Without an order the rows are sorted by their keys then.
+    /// Resume after this cursor. If `order` is empty, the rows are then sorted by key.
     pub after: Option<Cursor>,
-    /// All rows of a large table may be read.
+    /// Allows a full scan of a large table.
     pub scan: bool,
-    /// Rows that do not have their shape are left out instead of reported.
+    /// Skip rows that cannot be decoded, instead of failing.
     pub skip_invalid: bool,
 }
 
 impl Find {
-    /// All rows that meet a condition.
+    /// A query for all rows that match a condition.
     pub fn all(condition: Condition) -> Self {
         Find {
             condition,
@@ -46,7 +46,7 @@ impl Find {
         }
     }
 
-    /// The same of rows whose keys are made of these fields: a condition can name one key, or how keys begin.
+    /// Like [`Find::all`], but narrows the query to a key or key prefix if the condition fixes the key fields.
     pub fn keyed(condition: Condition, in_key: KeyFields) -> Self {
         Find {
             key: in_key.key(&condition),
@@ -56,18 +56,19 @@ impl Find {
         }
     }
 
-    /// Whether the rows come in an order: one that was asked for, or where all rows are meant that of their keys.
+    /// Whether the results have a defined order: by sort fields, by relevance, or by key for unfiltered and resumed
+    /// queries.
     pub fn has_order(&self) -> bool {
         let is_all = self.condition == Condition::All && self.key.is_none();
         !self.order.is_empty() || self.after.is_some() || is_all || self.is_ranked()
     }
 
-    /// Whether the best rows come first: it asks for words, and for no other order.
+    /// Whether results are sorted by relevance, as in a full-text search without an explicit order.
     pub fn is_ranked(&self) -> bool {
-        self.order.is_empty() && self.condition.seeks_words()
+        self.order.is_empty() && self.condition.has_text_search()
     }
 
-    /// The same for who does not care in which order the rows come: an order stays where it says which rows are meant.
+    /// Returns the query without its sort order, unless a limit or cursor makes the set of results depend on it.
     pub fn as_set(&self) -> Self {
         let mut find = self.clone();
         if find.limit.is_none() && find.after.is_none() {
@@ -76,7 +77,7 @@ impl Find {
         find
     }
 
-    /// Reads a row that was found; nothing if it does not have its shape, and such rows are left out.
+    /// Decodes a result row. Returns `None` if decoding fails and `skip_invalid` is set.
     pub fn read<S: Shape>(&self, shape: &S, row: KvRow) -> Result<Option<S::Row>> {
         match shape.read(row) {
             Ok(row) => Ok(Some(row)),
@@ -106,76 +107,76 @@ impl<R> Page<R> {
 /// The part of a table that a query is guaranteed to have read: everything written before it began.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct QuerySnapshot {
-    /// For each partition the place of the first record that may have come later.
+    /// For each partition, the first offset that may have been written after the query began.
     pub ends: Vec<Revision>,
-    /// What the table's keys are, which says their order.
+    /// The table's key format, which determines the key order.
     pub keys: KeyFormat,
 }
 
 /// A query that a transaction depends on, in addition to the revisions of the rows that it returned.
 #[derive(Debug, Clone)]
 pub struct PredicateRead {
-    /// What was searched for. How many rows were wanted says nothing here.
+    /// The query. Its limit is ignored.
     pub find: Find,
-    /// Rows behind this place do not count: nobody has asked for them.
+    /// The end of the range that was read. Rows after this cursor cannot conflict.
     pub until: Option<Cursor>,
-    /// For each partition the place of the first record that may have come after the search began.
+    /// For each partition, the first offset that may have been written after the query began.
     pub ends: Vec<Revision>,
-    /// What it has found all the same of these records.
+    /// The revisions at or after `ends` that the query did return.
     pub found: Vec<Revision>,
 }
 
-/// How stored rows are read.
+/// Decodes stored rows.
 pub trait Shape {
-    /// What they become.
+    /// The decoded row type.
     type Row;
 
-    /// The JSON text that conditions and orders look at; `None` where values are bytes that only their readers know.
+    /// The JSON on which conditions and sort orders are evaluated, or `None` if values are opaque bytes.
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>>;
 
-    /// Reads a row, whose value is what [`Shape::json`] has made of it. [`Error::Decode`]: it does not have this shape.
+    /// Decodes a row whose value came from [`Shape::json`]. Fails with [`Error::Decode`] if it does not fit the type.
     fn read(&self, row: KvRow) -> Result<Self::Row>;
 
-    /// The order, and what decides between rows that are equal in it.
+    /// Returns `order` with any tie-breakers appended.
     fn whole_order(&self, order: &[Order]) -> Vec<Order> {
         order.to_vec()
     }
 
-    /// The fields that [`Shape::read`] looks at, if not at all: a broker need not send the others.
+    /// The fields that [`Shape::read`] needs, so that a broker can omit the rest. `None` means all fields.
     fn select(&self) -> Option<&Select> {
         None
     }
 }
 
-/// A condition, ready to be asked of many stored rows.
+/// A compiled condition, together with the [`Shape`] of the stored rows that it filters.
 pub struct Matcher<S> {
     filter: Filter,
-    asks: bool,
+    needs_fields: bool,
     shape: S,
 }
 
 impl<S: Shape> Matcher<S> {
-    /// Makes a condition ready for rows of this shape.
+    /// Compiles a condition for rows of this shape.
     pub fn new(condition: &Condition, shape: S) -> Self {
         Matcher {
             filter: Filter::new(condition),
-            asks: *condition != Condition::All,
+            needs_fields: *condition != Condition::All,
             shape,
         }
     }
 
-    /// The same where an order looks at the rows, too.
+    /// Declares the sort order, so that sorting opaque values by a field is rejected.
     pub fn sorted_by(mut self, order: &[Order]) -> Self {
-        self.asks |= !order.is_empty();
+        self.needs_fields |= !order.is_empty();
         self
     }
 
-    /// How the rows are read.
+    /// The row decoder.
     pub fn shape(&self) -> &S {
         &self.shape
     }
 
-    /// A row that meets the condition, with its value as [`Shape::read`] takes it; else nothing.
+    /// Returns the row if it matches, with its value prepared for [`Shape::read`].
     pub fn complete(&self, mut row: KvRow) -> Result<Option<KvRow>> {
         match self.look(&row.key, &row.value)? {
             None => return Ok(None),
@@ -185,7 +186,7 @@ impl<S: Shape> Matcher<S> {
         Ok(Some(row))
     }
 
-    /// The value of a row that meets the condition, as [`Shape::read`] takes it; else nothing.
+    /// Returns the row's value, prepared for [`Shape::read`], if the row matches.
     pub fn look<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
         self.evaluate(key, value, false)
     }
@@ -197,20 +198,20 @@ impl<S: Shape> Matcher<S> {
 
     #[inline]
     fn evaluate<'v>(&self, key: &[u8], value: &'v [u8], is_valid: bool) -> Result<Option<Cow<'v, [u8]>>> {
-        let unfit = |error: Error| error.in_row(key);
+        let decode_error = |error: Error| error.in_row(key);
         let Some(json) = self.shape.json(key, value)? else {
-            return match self.asks {
+            return match self.needs_fields {
                 true => Err(Error::invalid(
                     "this table's values are opaque bytes, so they cannot be filtered or sorted by field",
                 )),
                 false => Ok(Some(Cow::Borrowed(value))),
             };
         };
-        // The shape may have returned other bytes.
+        // Use the fast path only if the shape returned the validated bytes themselves.
         let holds = match is_valid && std::ptr::eq(&*json, value) {
-            true => self.filter.holds_for_valid(value),
+            true => self.filter.matches_trusted(value),
             false => self.filter.holds(&json),
         };
-        Ok(holds.map_err(unfit)?.then_some(json))
+        Ok(holds.map_err(decode_error)?.then_some(json))
     }
 }

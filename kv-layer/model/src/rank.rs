@@ -1,53 +1,52 @@
-//! Where a row stands among the others that a search gives.
+//! Sort keys for query results.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use crate::encode::{self, TEXT_SURE};
+use crate::encode::{self, SAFE_PREFIX_LEN};
 use crate::{Cursor, FieldPath, Find, Found, KeyFormat, Order, Picker, Relevance, Result};
 
-/// The order of a search, ready to be asked where rows stand in it. Between rows that are equal in its fields the keys decide, by
-/// their types.
+/// A query's compiled sort order, which computes and compares [`Rank`]s. Ties are broken by typed key order.
 #[derive(Debug, Clone)]
 pub struct Ranking {
     order: Vec<Order>,
     picker: Picker,
     keys: KeyFormat,
-    /// In a search for words. Then the one field of the order stands for a row's score.
+    /// Set in a full-text search, in which the score is the only sort field.
     relevance: Option<Relevance>,
 }
 
-/// Where a row stands.
+/// A row's sort key.
 #[derive(Debug, Clone)]
 pub struct Rank {
-    /// What the row has where the order looks.
+    /// The row's values in the sort fields.
     fields: Vec<Found<'static>>,
     key: Bytes,
-    /// What the key is sorted by.
-    sorted_by: Bytes,
+    /// The order-preserving encoding of `key`.
+    encoded_key: Bytes,
 }
 
-/// The bytes of a text that an order and an index both see.
-fn seen_alike(text: &str) -> &[u8] {
-    &text.as_bytes()[..text.len().min(TEXT_SURE)]
+/// The prefix of a string on which sort keys and index entries agree.
+fn safe_prefix(text: &str) -> &[u8] {
+    &text.as_bytes()[..text.len().min(SAFE_PREFIX_LEN)]
 }
 
 impl Rank {
-    /// What the row has at the first field of the order.
+    /// The row's value in the first sort field.
     pub fn first(&self) -> Option<&Found<'static>> {
         self.fields.first()
     }
 
-    /// Its score, in a search for words.
+    /// The row's score in a full-text search.
     pub fn score(&self) -> u64 {
         self.first().and_then(|score| score.to_json().as_u64()).unwrap_or(0)
     }
 }
 
 impl Ranking {
-    /// That by these fields, of rows with such keys.
+    /// Sorts by `order`, then by key.
     pub fn new(order: Vec<Order>, keys: KeyFormat) -> Self {
         Ranking {
             picker: Picker::new(order.iter().map(|order| &order.field)),
@@ -57,20 +56,21 @@ impl Ranking {
         }
     }
 
-    /// That of a search whose whole order is this. Words are worth what its cursor says, and without one all the same.
+    /// The ranking for a query; `order` includes its tie-breakers. A full-text search takes its term weights from the
+    /// cursor, or uses equal weights if it has none.
     pub fn of(find: &Find, order: Vec<Order>, keys: KeyFormat) -> Result<Self> {
         if !find.is_ranked() {
             return Ok(Ranking::new(order, keys));
         }
         let even = Relevance::even(&find.condition);
         let relevance = match &find.after {
-            Some(after) => even.behind_cursor(after)?.0,
+            Some(after) => even.resume(after)?.0,
             None => even,
         };
         Ok(Ranking::best_first(relevance, keys))
     }
 
-    /// That by the rows' scores.
+    /// Sorts by descending score.
     pub fn best_first(relevance: Relevance, keys: KeyFormat) -> Self {
         let score = Order {
             field: FieldPath::named("score"),
@@ -82,17 +82,17 @@ impl Ranking {
         }
     }
 
-    /// What it goes by, in a search for words.
+    /// The scorer, if this is a full-text search.
     pub fn relevance(&self) -> Option<&Relevance> {
         self.relevance.as_ref()
     }
 
-    /// Where the row of a key stands there, which has this score.
+    /// The sort key of a row whose score is already known.
     pub fn scored(&self, key: &Bytes, score: u64) -> Rank {
-        self.ranked(vec![Found::Number(score.into())], key)
+        self.build_rank(vec![Found::Number(score.into())], key)
     }
 
-    /// Where the row of a key stands, which has this value.
+    /// Computes a row's sort key.
     pub fn rank(&self, key: &Bytes, value: &[u8]) -> Result<Rank> {
         if let Some(relevance) = &self.relevance {
             return Ok(self.scored(key, relevance.score(value)?));
@@ -101,31 +101,31 @@ impl Ranking {
             true => Vec::new(),
             false => self.picker.pick(value)?.into_iter().map(Found::into_sorted).collect(),
         };
-        Ok(self.ranked(fields, key))
+        Ok(self.build_rank(fields, key))
     }
 
-    /// The place of the row that a cursor is behind.
+    /// The sort key of the row after which the cursor resumes.
     pub fn rank_of(&self, cursor: &Cursor) -> Result<Rank> {
         if let Some(relevance) = &self.relevance {
-            let (_, score) = relevance.clone().behind_cursor(cursor)?;
+            let (_, score) = relevance.clone().resume(cursor)?;
             return Ok(self.scored(&Bytes::copy_from_slice(cursor.key()), score));
         }
         let (fields, key) = cursor.place(&self.order)?;
-        Ok(self.ranked(fields.to_vec(), &Bytes::copy_from_slice(key)))
+        Ok(self.build_rank(fields.to_vec(), &Bytes::copy_from_slice(key)))
     }
 
-    fn ranked(&self, fields: Vec<Found<'static>>, key: &Bytes) -> Rank {
+    fn build_rank(&self, fields: Vec<Found<'static>>, key: &Bytes) -> Rank {
         Rank {
             fields,
-            sorted_by: match self.keys.place(key) {
-                Cow::Owned(place) => place.into(),
+            encoded_key: match self.keys.place(key) {
+                Cow::Owned(encoded) => encoded.into(),
                 Cow::Borrowed(_) => key.clone(),
             },
             key: key.clone(),
         }
     }
 
-    /// The place behind a row.
+    /// The cursor that resumes after a row.
     pub fn behind(&self, rank: &Rank) -> Cursor {
         match &self.relevance {
             Some(relevance) => relevance.cursor(rank.score(), &rank.key),
@@ -133,15 +133,16 @@ impl Ranking {
         }
     }
 
-    /// Whether a row surely stands behind another one by the first field alone, so that an index over that field has it there, too.
+    /// Whether `one` definitely sorts after `other` by the first field alone, so that an index on that field orders
+    /// them the same way.
     pub fn is_beyond(&self, one: &Rank, other: &Rank) -> bool {
         let (Some(order), Some(first), Some(second)) = (self.order.first(), one.first(), other.first()) else {
             return false;
         };
         let compared = match (first, second) {
-            // Of long texts the two see some bytes more or less.
-            (Found::Text(one), Found::Text(other)) => seen_alike(one).cmp(seen_alike(other)),
-            // A list lies at its elements.
+            // Sort keys and index entries truncate long strings at slightly different lengths.
+            (Found::Text(one), Found::Text(other)) => safe_prefix(one).cmp(safe_prefix(other)),
+            // An array is indexed under its elements, not at its sort position.
             (Found::Other, _) => return false,
             (one, other) => one.order(other),
         };
@@ -151,9 +152,9 @@ impl Ranking {
         }
     }
 
-    /// Which of two comes first.
+    /// Compares two sort keys.
     pub fn compare(&self, one: &Rank, other: &Rank) -> Ordering {
-        let by_keys = || encode::compare_keys(&one.sorted_by, &other.sorted_by);
+        let by_keys = || encode::compare_keys(&one.encoded_key, &other.encoded_key);
         Order::compare(&self.order, &one.fields, &other.fields).then_with(by_keys)
     }
 }

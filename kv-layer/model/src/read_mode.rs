@@ -6,8 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::{Error, Result, Revision};
 
-/// Smaller numbers are seconds, or offsets: no table is so old.
-const SOONEST_MS: i64 = 100_000_000_000;
+/// No table is older than this, so a smaller number must be seconds or an offset given by mistake.
+const MIN_TIMESTAMP_MS: i64 = 100_000_000_000;
 
 /// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -66,7 +66,7 @@ impl FromStr for AsOf {
     fn from_str(text: &str) -> Result<Self> {
         match (text.parse(), text.parse()) {
             (Ok(revision), _) => Ok(AsOf::Revision(revision)),
-            (_, Ok(ms @ SOONEST_MS..)) => Ok(AsOf::Time(ms)),
+            (_, Ok(ms @ MIN_TIMESTAMP_MS..)) => Ok(AsOf::Time(ms)),
             _ => Err(AsOf::refusal(format!(
                 "invalid point in time '{text}': use a revision (0:41), milliseconds since 1970, or a timestamp (2026-01-31T08:00:00Z)"
             ))),
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_read_as_it_is_written() {
+    fn as_of_round_trips_through_text() {
         let time = AsOf::from(crate::time(1_766_553_000_123));
         assert_eq!(time.to_string(), "1766553000123");
         for as_of in [time, AsOf::from("0:41".parse::<Revision>().unwrap())] {

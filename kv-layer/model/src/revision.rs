@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_revision_is_read_as_it_is_written() {
+    fn revision_round_trips_through_text() {
         let revision = Revision {
             partition: 3,
             offset: 41,

@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 use crate::{Error, PredicateRead, Result, Revision};
 
-/// What the values of a table are: `kv.value`.
+/// A table's value format, set by `kv.value`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Values {
-    /// JSON objects, whose fields can be asked for.
+    /// JSON objects, whose fields can be queried.
     #[default]
     Json,
-    /// Bytes that only their readers know.
+    /// Opaque bytes.
     Bytes,
 }
 
@@ -69,56 +69,56 @@ pub struct Entry {
     pub expires: Option<SystemTime>,
 }
 
-/// A time in milliseconds since 1970.
+/// Converts milliseconds since the Unix epoch to a `SystemTime`.
 pub fn time(ms: i64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(ms.max(0) as u64)
 }
 
-/// When a row ends that is written.
+/// The expiry of a row that is being written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum End {
-    /// Never.
+    /// The row does not expire.
     #[default]
     Never,
-    /// Then, as another state of the row did.
+    /// An absolute time, used to keep the expiry of the previous version.
     At(SystemTime),
-    /// After this time, by the table's clock.
+    /// A TTL, measured by the table's clock.
     After(Duration),
 }
 
 impl End {
-    /// The end of a row as it is.
+    /// The row's current expiry.
     pub fn of(row: &KvRow) -> Self {
         row.expires.map_or(End::Never, End::At)
     }
 
-    /// In milliseconds since 1970, where it is this time now.
+    /// The expiry in milliseconds since the Unix epoch, given the current time.
     pub fn ms(self, now_ms: i64) -> Option<i64> {
         let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         match self {
             End::Never => None,
             End::At(time) => Some(millis(time.duration_since(UNIX_EPOCH).unwrap_or_default())),
-            // One that no clock shows is never.
+            // An unreachably large TTL means no expiry.
             End::After(ttl) => now_ms.checked_add(millis(ttl)).filter(|end| *end < i64::MAX / 2),
         }
     }
 }
 
-/// What has to hold of a row that is written or deleted.
+/// The precondition of a write or delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precondition {
-    /// Nothing.
+    /// The write is unconditional.
     None,
-    /// There is no such row.
+    /// The row must not exist.
     Absent,
-    /// There is one.
+    /// The row must exist.
     Present,
-    /// It is still at this revision.
+    /// The row must still be at this revision.
     At(Revision),
 }
 
 impl Precondition {
-    /// Refuses a row that is at this revision, or is not there, if that does not hold of it.
+    /// Checks the precondition against the row's current revision, which is `None` if the row does not exist.
     pub fn check(self, key: &[u8], current: Option<Revision>) -> Result<()> {
         let holds = match self {
             Precondition::None => true,
@@ -132,7 +132,7 @@ impl Precondition {
         }
     }
 
-    /// Why a row that is at this revision, or is not there, was not written.
+    /// The error to return when this precondition fails.
     pub fn refusal(self, key: &[u8], current: Option<Revision>) -> Error {
         let key = String::from_utf8_lossy(key).into_owned();
         match self {
@@ -143,31 +143,31 @@ impl Precondition {
     }
 }
 
-/// What is done together.
+/// A transaction's read set and write set, which are validated and applied atomically.
 #[derive(Debug, Clone, Default)]
 pub struct Commit {
-    /// Rows that were read and are not written: each has to be at this revision still, or still missing.
+    /// Rows that were read but not written. Each must still be at this revision, or still be absent.
     pub reads: Vec<(Bytes, Option<Revision>)>,
-    /// Searches that would still find what they have found.
+    /// Queries whose results must not have changed.
     pub searches: Vec<PredicateRead>,
-    /// Rows that are written, each once.
+    /// The writes, at most one per key.
     pub writes: Vec<RowWrite>,
 }
 
-/// A row that is written, or deleted where it has no value.
+/// A put or delete of one row.
 #[derive(Debug, Clone)]
 pub struct RowWrite {
     /// The key.
     pub key: Bytes,
-    /// The value.
+    /// The new value, or `None` to delete the row.
     pub value: Option<Bytes>,
-    /// What has to hold of it.
+    /// The precondition of the write.
     pub only_if: Precondition,
-    /// When it ends.
+    /// When the row expires.
     pub end: End,
 }
 
-/// What a counter becomes when a number is added. One that does not exist is 0; its value is a number as text.
+/// Returns a counter's value after adding `by`. Counters are stored as decimal text, and a missing one is 0.
 pub fn sum(key: &[u8], value: Option<&[u8]>, by: i64) -> Result<i64> {
     let invalid =
         |reason: &str| Error::invalid(format!("cannot increment '{}': {reason}", String::from_utf8_lossy(key)));

@@ -51,7 +51,7 @@ impl<'a> JsonRow<'a> {
         }
         out.extend_from_slice(b",\"value\":");
         match values {
-            // A record is a row only if its value is a JSON object.
+            // The value can be embedded as is, because a JSON table only has rows that are valid objects.
             Values::Json => out.extend_from_slice(&row.value),
             Values::Bytes => _ = write!(out, "\"{}\"", base64(&row.value)),
         }
@@ -92,7 +92,7 @@ impl<'a> JsonRow<'a> {
             Values::Json => Bytes::copy_from_slice(self.value_text().as_bytes()),
             Values::Bytes => decode(&serde_json::from_str::<String>(self.value_text()).map_err(malformed)?)?,
         };
-        let (key, revision) = self.identity()?;
+        let (key, revision) = self.key_and_revision()?;
         let expires = self.expires.map(time);
         Ok(KvRow {
             key,
@@ -102,7 +102,7 @@ impl<'a> JsonRow<'a> {
         })
     }
 
-    fn identity(&self) -> Result<(Bytes, Revision)> {
+    fn key_and_revision(&self) -> Result<(Bytes, Revision)> {
         let key = match &self.key_bytes {
             Some(base64) => decode(base64)?,
             None => Bytes::copy_from_slice(self.key.as_bytes()),
@@ -137,7 +137,7 @@ impl WatchEvent {
             }
             b"delete" => {
                 let row = JsonRow::parse(field(b"data: "))?;
-                let ((key, revision), expired) = (row.identity()?, row.expired);
+                let ((key, revision), expired) = (row.key_and_revision()?, row.expired);
                 (Some(Change::Delete { key, revision, expired }), Values::default())
             }
             name => ((name == b"restart").then_some(Change::Restart), Values::default()),

@@ -8,7 +8,8 @@ use crate::KeyPartitioner;
 /// Read as milliseconds, all of those lie before this time and would delete the row.
 pub const MIN_EXPIRY_MS: i64 = 1_000_000_000_000;
 
-/// The expiry that the value of an `expires` header states. Any other value is application data, and the row does not expire by it.
+/// Parses an `expires` header. A value that is not a plausible timestamp is application data, and does not expire the
+/// row.
 pub fn expiry_of_header(value: &[u8]) -> Option<i64> {
     let expiry_ms = str::from_utf8(value).ok()?.trim().parse().ok()?;
     (expiry_ms >= MIN_EXPIRY_MS).then_some(expiry_ms)
@@ -37,7 +38,7 @@ impl SkipReason {
         Self::InvalidValue,
     ];
 
-    /// Its name in statistics and metrics.
+    /// The reason's name in statistics and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
@@ -53,7 +54,7 @@ impl SkipReason {
         found.copied().unwrap_or(Self::Unknown)
     }
 
-    /// What is wrong with the record.
+    /// Describes the problem for users.
     pub fn problem(self) -> &'static str {
         match self {
             Self::Unknown => "reason not recorded",
@@ -63,7 +64,7 @@ impl SkipReason {
         }
     }
 
-    /// How to fix it, for a table with this partitioner.
+    /// Suggests a fix for a table with this partitioner.
     pub fn fix(self, partitioner: KeyPartitioner) -> String {
         match self {
             Self::Unknown => "`weir kv export` reports the reasons".to_owned(),

@@ -1,45 +1,46 @@
-//! Text files as editors and shells save them: with a byte-order mark, or in UTF-16 (Notepad, PowerShell).
+//! Reads text files that have a byte-order mark (BOM) or are in UTF-16, as saved by Notepad and PowerShell.
 
 use std::io::{self, Read};
 
-/// Bytes of UTF-16 that are read at once.
+/// Read size for UTF-16 input.
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// How the bytes of a text are to be read.
+/// The character encoding of a text file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encoding {
-    /// As they stand: UTF-8, or whatever else has ASCII in it.
+    /// UTF-8 or another ASCII-compatible encoding, which needs no conversion.
     Plain,
-    /// UTF-16, the lower byte first.
+    /// Little-endian UTF-16.
     Utf16Le,
-    /// UTF-16, the higher byte first.
+    /// Big-endian UTF-16.
     Utf16Be,
 }
 
-/// What the first bytes of a text say.
+/// The encoding and BOM detected at the start of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Beginning {
-    /// The encoding. Without a mark, UTF-16 is recognised by its first two characters, where those are ASCII.
+    /// Without a BOM, UTF-16 is detected only if the first two characters are ASCII.
     pub encoding: Encoding,
-    /// Bytes of the mark, which is no part of the text.
+    /// Length of the BOM in bytes, or 0.
     pub mark: usize,
 }
 
 impl Beginning {
-    /// So many bytes, or all of a shorter text, are enough to tell.
-    const ENOUGH: usize = 4;
+    /// Detection never needs more bytes than this.
+    const SNIFF_BYTES: usize = 4;
 
-    /// Whether these first bytes may be the beginning of a mark, or of UTF-16: if not, nobody need wait for more.
-    fn may_go_on(bytes: &[u8]) -> bool {
-        let is_marked = Beginning::of(bytes).mark > 0;
+    /// Whether these bytes could still be the start of a BOM or of UTF-16. If not, the reader need not wait for more
+    /// input.
+    fn needs_more_bytes(bytes: &[u8]) -> bool {
+        let has_bom = Beginning::of(bytes).mark > 0;
         match bytes {
             [0xef, 0xbb] => true,
-            [one, two, ..] => !is_marked && (*one == 0 || *two == 0),
+            [one, two, ..] => !has_bom && (*one == 0 || *two == 0),
             _ => true,
         }
     }
 
-    /// Looks at the first bytes.
+    /// Detects the encoding from the first bytes of a file.
     pub fn of(bytes: &[u8]) -> Self {
         const fn is_text(byte: u8) -> bool {
             matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~')
@@ -56,16 +57,16 @@ impl Beginning {
     }
 }
 
-/// Reads UTF-16 piece by piece. What is none becomes U+FFFD.
+/// A streaming UTF-16 decoder. Invalid sequences become U+FFFD.
 #[derive(Debug)]
 pub struct Utf16Decoder {
     encoding: Encoding,
-    /// Bytes that are no whole character yet: three at most.
+    /// Up to three bytes of an incomplete character.
     rest: Vec<u8>,
 }
 
 impl Utf16Decoder {
-    /// For [`Encoding::Utf16Be`], or else for [`Encoding::Utf16Le`].
+    /// Decodes big-endian for [`Encoding::Utf16Be`], and otherwise little-endian.
     pub fn new(encoding: Encoding) -> Self {
         Utf16Decoder {
             encoding,
@@ -73,12 +74,12 @@ impl Utf16Decoder {
         }
     }
 
-    /// The characters that are whole with the next bytes.
+    /// Adds input, and returns the characters that are now complete.
     pub fn decode(&mut self, bytes: &[u8]) -> String {
         self.rest.extend_from_slice(bytes);
         let mut units = self.units(&self.rest);
         let mut whole = units.len() * 2;
-        // The first half of a pair waits for the second.
+        // Hold back a high surrogate until the low one arrives.
         if units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
             units.pop();
             whole -= 2;
@@ -87,7 +88,7 @@ impl Utf16Decoder {
         String::from_utf16_lossy(&units)
     }
 
-    /// What is left at the end of the text, where that is no whole character.
+    /// Ends the input. Returns U+FFFD if it ended in the middle of a character.
     pub fn finish(&mut self) -> &'static str {
         match std::mem::take(&mut self.rest).is_empty() {
             true => "",
@@ -104,85 +105,86 @@ impl Utf16Decoder {
     }
 }
 
-/// A text as it comes, without its mark, and in UTF-8 where the mark says UTF-16. Other bytes are given as they stand.
+/// A reader that strips the BOM, and converts to UTF-8 if the BOM indicates UTF-16. Other input passes through
+/// unchanged.
 #[derive(Debug)]
 pub struct TextReader<R> {
     source: R,
-    /// `None` until the first bytes are there.
-    beginning: Option<Beginning>,
+    /// `None` until the encoding is detected.
+    detected: Option<Beginning>,
     decoder: Utf16Decoder,
-    first: Vec<u8>,
-    /// Bytes that were read and not given yet, from `given` on.
-    ready: Vec<u8>,
-    given: usize,
+    sniffed: Vec<u8>,
+    /// Decoded output, of which `consumed` bytes have been returned.
+    buffer: Vec<u8>,
+    consumed: usize,
 }
 
 impl<R: Read> TextReader<R> {
-    /// Reads from the beginning of a text.
+    /// `source` must be at the start of the file.
     pub fn new(source: R) -> Self {
         TextReader {
             source,
-            beginning: None,
+            detected: None,
             decoder: Utf16Decoder::new(Encoding::Plain),
-            first: Vec::new(),
-            ready: Vec::new(),
-            given: 0,
+            sniffed: Vec::new(),
+            buffer: Vec::new(),
+            consumed: 0,
         }
     }
 
-    fn begin(&mut self) -> io::Result<Beginning> {
-        if let Some(beginning) = self.beginning {
+    fn detect_encoding(&mut self) -> io::Result<Beginning> {
+        if let Some(beginning) = self.detected {
             return Ok(beginning);
         }
-        while self.first.len() < Beginning::ENOUGH && Beginning::may_go_on(&self.first) {
+        while self.sniffed.len() < Beginning::SNIFF_BYTES && Beginning::needs_more_bytes(&self.sniffed) {
             let mut byte = [0];
             if self.source.read(&mut byte)? == 0 {
                 break;
             }
-            self.first.extend(byte);
+            self.sniffed.extend(byte);
         }
-        let first = std::mem::take(&mut self.first);
+        let first = std::mem::take(&mut self.sniffed);
         let beginning = Beginning::of(&first);
         if beginning.encoding != Encoding::Plain && beginning.mark == 0 {
             let problem =
                 "the input looks like UTF-16 without a byte-order mark: convert it to UTF-8, for example with iconv";
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
         }
-        self.beginning = Some(beginning);
+        self.detected = Some(beginning);
         self.decoder = Utf16Decoder::new(beginning.encoding);
-        self.take(beginning, &first[beginning.mark..]);
+        self.fill_buffer(beginning, &first[beginning.mark..]);
         Ok(beginning)
     }
 
-    fn take(&mut self, beginning: Beginning, bytes: &[u8]) {
-        self.given = 0;
-        self.ready.clear();
+    fn fill_buffer(&mut self, beginning: Beginning, bytes: &[u8]) {
+        self.consumed = 0;
+        self.buffer.clear();
         match beginning.encoding {
-            Encoding::Plain => self.ready.extend_from_slice(bytes),
-            _ => self.ready.extend_from_slice(self.decoder.decode(bytes).as_bytes()),
+            Encoding::Plain => self.buffer.extend_from_slice(bytes),
+            _ => self.buffer.extend_from_slice(self.decoder.decode(bytes).as_bytes()),
         }
     }
 }
 
 impl<R: Read> Read for TextReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let beginning = self.begin()?;
-        while self.given == self.ready.len() {
+        let beginning = self.detect_encoding()?;
+        while self.consumed == self.buffer.len() {
             if beginning.encoding == Encoding::Plain {
                 return self.source.read(into);
             }
             let mut chunk = [0; CHUNK_BYTES];
             let read = self.source.read(&mut chunk)?;
-            self.take(beginning, &chunk[..read]);
+            self.fill_buffer(beginning, &chunk[..read]);
             if read == 0 {
-                self.ready.extend(self.decoder.finish().as_bytes());
+                self.buffer.extend(self.decoder.finish().as_bytes());
                 break;
             }
         }
-        let ready = &self.ready[self.given..];
+        let ready = &self.buffer[self.consumed..];
         let length = ready.len().min(into.len());
         into[..length].copy_from_slice(&ready[..length]);
-        self.given += length;
+        self.consumed += length;
         Ok(length)
     }
 }

@@ -25,28 +25,28 @@ pub enum Change {
     Restart,
 }
 
-/// Where a watcher begins.
+/// The starting position of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum From {
-    /// With what is written from now on.
+    /// Report only future changes.
     Now,
-    /// With the rows that there are, in no particular order.
+    /// First report all existing rows, in no particular order.
     Current,
-    /// Behind a place of an earlier watcher.
+    /// Resume after the cursor of an earlier watch.
     Place(WatchPlace),
-    /// Behind a state of a row.
+    /// Resume after this revision.
     Revision(Revision),
 }
 
-/// How far a watcher has come in each partition, and when he last knew all. As text `2f1c-41.7-1766553000123`: the table that it is of, the next
-/// offsets, the time in milliseconds since 1970.
+/// A watch cursor. Its string form, `2f1c-41.7-1766553000123`, holds the log's id, each partition's next offset, and
+/// the time when the watcher was last caught up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchPlace {
-    /// Identifies the log that was read: it differs in a table that was created again, and after a loss of the records that were read.
+    /// Identifies the log. It changes if the table is recreated, or if records that were read have been lost.
     pub topic: u16,
     /// The next offset of each partition.
     pub offsets: Vec<i64>,
-    /// When all was known, in milliseconds since 1970.
+    /// When the watcher was last caught up, in milliseconds since the Unix epoch.
     pub at_ms: i64,
 }
 
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_read_as_it_is_written() {
+    fn watch_cursor_round_trips_through_text() {
         let place = WatchPlace {
             topic: 0x2F,
             offsets: vec![41, 7],

@@ -4,10 +4,10 @@ use std::collections::HashSet;
 
 use crate::{Change, Condition, From, Matcher, Result, Shape};
 
-/// The most bytes that are spent on knowing which rows a watcher has.
+/// Memory limit for tracking which keys a watcher holds.
 const MAX_BYTES: usize = 1 << 20;
-/// What a key takes there beside its own bytes.
-const BYTES_A_KEY: usize = 48;
+/// Memory per tracked key in addition to the key itself, in bytes.
+const KEY_OVERHEAD: usize = 48;
 
 /// Reports a row that does not match the condition as deleted, so that applying all changes yields exactly the matching rows.
 ///
@@ -15,74 +15,75 @@ const BYTES_A_KEY: usize = 48;
 /// known only for a watcher that started empty, and only while it has few rows.
 pub struct WatchFilter<S> {
     matcher: Matcher<S>,
-    /// The keys of all rows that the watcher has, if they are known.
-    has: Option<HashSet<Box<[u8]>>>,
+    /// The keys of all rows that the watcher holds, or `None` if they are not tracked.
+    keys: Option<HashSet<Box<[u8]>>>,
     bytes: usize,
 }
 
 impl<S: Shape> WatchFilter<S> {
-    /// For a watcher who begins there.
+    /// Creates a filter for a watch that starts at `from`.
     pub fn new(condition: &Condition, shape: S, from: &From) -> Self {
         WatchFilter {
             matcher: Matcher::new(condition, shape),
-            has: (*from == From::Current).then(HashSet::new),
+            keys: (*from == From::Current).then(HashSet::new),
             bytes: 0,
         }
     }
 
-    /// What the watcher is told of a change, if anything. A row that cannot be looked at is an error, and changes nothing.
+    /// Returns the event to deliver for a change, if any. A row that cannot be decoded is an error, and leaves the
+    /// filter unchanged.
     pub fn pass(&mut self, change: Change) -> Result<Option<Change>> {
-        let is_met = self.is_met(&change)?;
-        Ok(self.tell(change, is_met))
+        let is_match = self.is_match(&change)?;
+        Ok(self.apply(change, is_match))
     }
 
-    /// The same where a row that cannot be looked at does not meet the condition, as in a search over HTTP.
+    /// Like [`WatchFilter::pass`], but treats a row that cannot be decoded as not matching, as HTTP queries do.
     pub fn pass_stored(&mut self, change: Change) -> Option<Change> {
-        let is_met = self.is_met(&change).unwrap_or(false);
-        self.tell(change, is_met)
+        let is_match = self.is_match(&change).unwrap_or(false);
+        self.apply(change, is_match)
     }
 
-    fn is_met(&self, change: &Change) -> Result<bool> {
+    fn is_match(&self, change: &Change) -> Result<bool> {
         match change {
             Change::Put(row) => Ok(self.matcher.look(&row.key, &row.value)?.is_some()),
             _ => Ok(false),
         }
     }
 
-    fn tell(&mut self, change: Change, is_met: bool) -> Option<Change> {
+    fn apply(&mut self, change: Change, is_match: bool) -> Option<Change> {
         match change {
-            Change::Put(row) if is_met => {
-                self.remember(&row.key);
+            Change::Put(row) if is_match => {
+                self.track(&row.key);
                 Some(Change::Put(row))
             }
-            Change::Put(row) => self.forget(&row.key).then_some(Change::Delete {
+            Change::Put(row) => self.untrack(&row.key).then_some(Change::Delete {
                 key: row.key,
                 revision: row.revision,
                 expired: false,
             }),
-            Change::Delete { ref key, .. } => self.forget(key).then_some(change),
+            Change::Delete { ref key, .. } => self.untrack(key).then_some(change),
             Change::Restart => {
-                (self.has, self.bytes) = (Some(HashSet::new()), 0);
+                (self.keys, self.bytes) = (Some(HashSet::new()), 0);
                 Some(Change::Restart)
             }
         }
     }
 
-    fn remember(&mut self, key: &[u8]) {
-        if self.has.as_mut().is_some_and(|has| has.insert(key.into())) {
-            self.bytes += key.len() + BYTES_A_KEY;
+    fn track(&mut self, key: &[u8]) {
+        if self.keys.as_mut().is_some_and(|keys| keys.insert(key.into())) {
+            self.bytes += key.len() + KEY_OVERHEAD;
         }
         if self.bytes > MAX_BYTES {
-            self.has = None;
+            self.keys = None;
         }
     }
 
-    /// Whether the watcher may have had the row.
-    fn forget(&mut self, key: &[u8]) -> bool {
-        let Some(has) = &mut self.has else { return true };
-        let had = has.remove(key);
+    /// Returns whether the watcher may have held the row.
+    fn untrack(&mut self, key: &[u8]) -> bool {
+        let Some(keys) = &mut self.keys else { return true };
+        let had = keys.remove(key);
         if had {
-            self.bytes -= key.len() + BYTES_A_KEY;
+            self.bytes -= key.len() + KEY_OVERHEAD;
         }
         had
     }
@@ -99,11 +100,11 @@ mod tests {
     use crate::{AsStored, KeyFields, KvRow, Revision, Values};
 
     proptest! {
-        /// Keys are so long that few are too many to be remembered.
+        /// The keys are long enough that a few of them exceed the tracking limit.
         #[test]
-        fn who_applies_all_has_the_rows_that_match(writes in prop::collection::vec((0..8_u8, any::<Option<bool>>()), 0..40)) {
+        fn applying_all_events_yields_matching_rows(writes in prop::collection::vec((0..8_u8, any::<Option<bool>>()), 0..40)) {
             let shape = AsStored::new(Values::Json, KeyFields::default());
-            let mut sieve = WatchFilter::new(&"on = true".parse().unwrap(), shape, &From::Current);
+            let mut filter = WatchFilter::new(&"on = true".parse().unwrap(), shape, &From::Current);
             let (mut table, mut copy) = (BTreeMap::new(), BTreeMap::new());
             for (number, on) in writes {
                 let (key, revision) = (Bytes::from(vec![number; MAX_BYTES / 4]), Revision { partition: 0, offset: 0 });
@@ -112,7 +113,7 @@ mod tests {
                     Some(on) => Change::Put(KvRow { key, value: format!(r#"{{"on":{on}}}"#).into(), revision, expires: None }),
                     None => Change::Delete { key, revision, expired: false },
                 };
-                match sieve.pass(change).unwrap() {
+                match filter.pass(change).unwrap() {
                     Some(Change::Put(_)) => copy.insert(number, Some(true)),
                     Some(_) => copy.remove(&number),
                     None => None,

@@ -2,12 +2,11 @@
 
 use crate::{Error, Result, WatchPlace};
 
-/// The most bytes of a group's name.
 const MAX_NAME_BYTES: usize = 255;
-/// What the text begins with that stands beside a watcher's offset.
-const NOTE: &str = "weir-watch ";
+/// Marks offset metadata that was committed by a watcher.
+const METADATA_PREFIX: &str = "weir-watch ";
 
-/// Refuses what is no name for a group.
+/// Validates a group name.
 pub fn check_group(name: &str) -> Result<()> {
     match (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control) {
         true => Ok(()),
@@ -19,24 +18,25 @@ pub fn check_group(name: &str) -> Result<()> {
 }
 
 impl WatchPlace {
-    /// The text that is committed beside each of its offsets: what else it says.
+    /// The metadata to commit with each offset. It holds the rest of the cursor: log id and time.
     pub fn note(&self) -> String {
-        format!("{NOTE}{:04x}-{}", self.topic, self.at_ms)
+        format!("{METADATA_PREFIX}{:04x}-{}", self.topic, self.at_ms)
     }
 
-    /// The place that has these offsets and notes, one for each partition. `None` where another program has committed any of them.
+    /// Rebuilds a cursor from each partition's committed offset and metadata. Returns `None` if another application
+    /// committed any of them.
     pub fn noted<'n>(committed: impl IntoIterator<Item = (i64, &'n str)>) -> Option<Self> {
         let mut place = None::<WatchPlace>;
-        for (offset, note) in committed {
-            let (topic, at_ms) = note.strip_prefix(NOTE)?.split_once('-')?;
+        for (offset, metadata) in committed {
+            let (topic, at_ms) = metadata.strip_prefix(METADATA_PREFIX)?.split_once('-')?;
             let (topic, at_ms) = (u16::from_str_radix(topic, 16).ok()?, at_ms.parse().ok()?);
             let offsets = Vec::new();
-            let known = place.get_or_insert(WatchPlace { topic, offsets, at_ms });
-            if known.topic != topic || at_ms < 0 {
+            let cursor = place.get_or_insert(WatchPlace { topic, offsets, at_ms });
+            if cursor.topic != topic || at_ms < 0 {
                 return None;
             }
-            known.at_ms = known.at_ms.min(at_ms);
-            known.offsets.push(offset);
+            cursor.at_ms = cursor.at_ms.min(at_ms);
+            cursor.offsets.push(offset);
         }
         place
     }
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_found_again_in_offsets_and_notes() {
+    fn restores_cursor_from_committed_offsets() {
         let place: WatchPlace = "002f-41.7-1766553000123".parse().unwrap();
         let note = place.note();
         assert_eq!(WatchPlace::noted([(41, &*note), (7, &*note)]), Some(place));
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_a_short_name_that_can_be_printed() {
+    fn group_name_must_be_short_and_printable() {
         assert!(check_group("mailer/é 1").is_ok());
         for name in ["", "a\nb", &"x".repeat(256)] {
             assert!(check_group(name).is_err(), "{name}");

@@ -1,12 +1,12 @@
-//! The serialized form of a segment. Who keeps them sees to it that they come back as they were.
+//! The serialized form of a segment. The caller is responsible for detecting corruption.
 //!
 //! ```text
-//! the version of what a word is (4)
-//! the number of rows (4), and of each: its key's hash (11), its offset (8), its words (4)
-//! tantivy's files, each: the length of its name (4), the name, its length (4), its bytes
+//! tokenizer version (4)
+//! row count (4), then per row: key hash (11), offset (8), word count (4)
+//! per tantivy file: name length (4), name, data length (4), data
 //! ```
 //!
-//! Numbers have their lowest byte first.
+//! Integers are little-endian.
 
 use std::path::{Path, PathBuf};
 
@@ -14,13 +14,13 @@ use model::{Result, WORDS_VERSION};
 use tantivy::Directory;
 use tantivy::directory::RamDirectory;
 
-use crate::{Mark, Segment, broken};
+use crate::{Mark, Segment, index_error};
 
-/// The file that names the others.
+/// Tantivy's manifest, which lists the other files.
 const META: &str = "meta.json";
 
 impl Segment {
-    /// All that it is made of.
+    /// Serializes the segment.
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
         let mut bytes = WORDS_VERSION.to_le_bytes().to_vec();
         bytes.extend((self.rows.len() as u32).to_le_bytes());
@@ -29,13 +29,13 @@ impl Segment {
             bytes.extend(mark.offset.to_le_bytes());
             bytes.extend(length.to_le_bytes());
         }
-        let named = self.index.load_metas().map_err(broken)?.list_segment_files();
-        for name in named.into_iter().chain([PathBuf::from(META)]) {
-            // Some are named that a segment only can have.
-            if self.files.exists(&name).map_err(broken)? {
-                let file = self.files.atomic_read(&name).map_err(broken)?;
+        let listed = self.index.load_metas().map_err(index_error)?.list_segment_files();
+        for name in listed.into_iter().chain([PathBuf::from(META)]) {
+            // The list includes optional files that may not exist.
+            if self.files.exists(&name).map_err(index_error)? {
+                let file = self.files.atomic_read(&name).map_err(index_error)?;
                 for part in [name.to_string_lossy().as_bytes(), &file[..]] {
-                    bytes.extend(u32::try_from(part.len()).map_err(broken)?.to_le_bytes());
+                    bytes.extend(u32::try_from(part.len()).map_err(index_error)?.to_le_bytes());
                     bytes.extend_from_slice(part);
                 }
             }
@@ -43,37 +43,39 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// The segment of such bytes.
+    /// The inverse of [`Segment::to_bytes`].
     pub fn from_bytes(mut bytes: &[u8]) -> Result<Self> {
         let rest = &mut bytes;
-        if number(rest)? != WORDS_VERSION {
-            return Err(broken("it was tokenized by another release"));
+        if read_u32(rest)? != WORDS_VERSION {
+            return Err(index_error("it was tokenized by another release"));
         }
         let mut rows = Vec::new();
-        for _ in 0..number(rest)? {
-            let (key, offset) = (take(rest)?, i64::from_le_bytes(take(rest)?));
-            rows.push((Mark { key, offset }, number(rest)?));
+        for _ in 0..read_u32(rest)? {
+            let (key, offset) = (read_array(rest)?, i64::from_le_bytes(read_array(rest)?));
+            rows.push((Mark { key, offset }, read_u32(rest)?));
         }
         let files = RamDirectory::create();
         while !rest.is_empty() {
-            let name = str::from_utf8(part(rest)?).map_err(broken)?;
-            files.atomic_write(Path::new(name), part(rest)?).map_err(broken)?;
+            let name = str::from_utf8(read_bytes(rest)?).map_err(index_error)?;
+            files
+                .atomic_write(Path::new(name), read_bytes(rest)?)
+                .map_err(index_error)?;
         }
         Segment::open(files, rows)
     }
 }
 
-fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
-    let (taken, behind) = rest.split_first_chunk().ok_or_else(|| broken("truncated data"))?;
-    *rest = behind;
+fn read_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
+    let (taken, tail) = rest.split_first_chunk().ok_or_else(|| index_error("truncated data"))?;
+    *rest = tail;
     Ok(*taken)
 }
 
-fn number(rest: &mut &[u8]) -> Result<u32> {
-    take(rest).map(u32::from_le_bytes)
+fn read_u32(rest: &mut &[u8]) -> Result<u32> {
+    read_array(rest).map(u32::from_le_bytes)
 }
 
-fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8]> {
-    let len = number(rest)? as usize;
-    rest.split_off(..len).ok_or_else(|| broken("truncated data"))
+fn read_bytes<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8]> {
+    let len = read_u32(rest)? as usize;
+    rest.split_off(..len).ok_or_else(|| index_error("truncated data"))
 }

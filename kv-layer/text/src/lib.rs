@@ -1,8 +1,9 @@
-//! Full-text indexes: which rows have which words, by tantivy, in memory.
+//! In-memory full-text indexes, built on tantivy.
 //!
-//! Nothing here starts a thread or touches a file, and nothing changes once it is made: a [`Builder`] makes a [`Segment`], and a
-//! [`Shelf`] merges segments into new ones. So a search needs no lock, and whoever has a disk keeps a segment there as bytes.
-//! What a word is, and what it is worth, says the crate `model`: searches without an index must agree.
+//! This crate starts no threads and does no I/O. Segments are immutable: a [`Builder`] creates a [`Segment`], and a
+//! [`Shelf`] merges segments into new ones. Searches therefore need no lock, and the caller can persist a segment as
+//! bytes. Tokenization and scoring live in the `model` crate, because searches without an index must give the same
+//! results.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +18,6 @@ pub use segment_set::Shelf;
 
 use model::Error;
 
-fn broken(error: impl std::fmt::Display) -> Error {
+fn index_error(error: impl std::fmt::Display) -> Error {
     Error::Unavailable(format!("text index error: {error}"))
 }

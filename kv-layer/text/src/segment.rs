@@ -1,6 +1,6 @@
-//! Some rows, and for each word those that have it.
+//! An immutable inverted index over a set of rows.
 //!
-//! Invariant: tantivy's document of a number is the row at that place, also after a merge.
+//! Invariant: tantivy's document id is the index into `rows`, even after a merge.
 
 use std::sync::Arc;
 
@@ -15,42 +15,42 @@ use tantivy::{
     TantivyDocument, Term,
 };
 
-use crate::broken;
+use crate::index_error;
 
-/// The one field.
+/// The only field in the tantivy schema.
 const WORDS: Field = Field::from_field_id(0);
-/// The memory that a builder begins with.
-const FIRST_BYTES: usize = 1 << 20;
-/// What a segment takes beside its files and rows, about.
+/// The memory budget with which tantivy's writer starts.
+const WRITER_BYTES: usize = 1 << 20;
+/// Approximate memory per segment, in addition to its files and rows.
 const OVERHEAD: usize = 16 << 10;
 
-/// What stands for a row, as one record has written it.
+/// Identifies one version of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
-    /// The hash of its key.
+    /// The hash of the row's key.
     pub key: [u8; 11],
     /// The offset of the record.
     pub offset: i64,
 }
 
-/// A row, with the number of its words.
+/// A row version and its word count.
 pub(crate) type Row = (Mark, u32);
 
-/// A segment that is being made.
+/// Builds a [`Segment`].
 #[derive(Default)]
 pub struct Builder {
-    /// From the first row on.
+    /// Created when the first row is added.
     writer: Option<(SingleSegmentIndexWriter, RamDirectory)>,
     rows: Vec<Row>,
 }
 
-/// Rows by their words.
+/// Maps each word to the rows that contain it.
 pub struct Segment {
     pub(crate) files: RamDirectory,
     pub(crate) rows: Vec<Row>,
     pub(crate) index: Index,
     words: Arc<InvertedIndexReader>,
-    /// All words of all rows.
+    /// The total word count of all rows.
     length: u64,
     size: usize,
 }
@@ -62,7 +62,7 @@ fn settings() -> IndexSettings {
     }
 }
 
-fn begin() -> Result<(SingleSegmentIndexWriter, RamDirectory)> {
+fn new_writer() -> Result<(SingleSegmentIndexWriter, RamDirectory)> {
     let indexing = TextFieldIndexing::default()
         .set_tokenizer("whitespace")
         .set_fieldnorms(false)
@@ -71,12 +71,12 @@ fn begin() -> Result<(SingleSegmentIndexWriter, RamDirectory)> {
     schema.add_text_field("words", TextOptions::default().set_indexing_options(indexing));
     let files = RamDirectory::create();
     let index = Index::builder().schema(schema.build()).settings(settings());
-    let writer = index.single_segment_index_writer(files.clone(), FIRST_BYTES);
-    Ok((writer.map_err(broken)?, files))
+    let writer = index.single_segment_index_writer(files.clone(), WRITER_BYTES);
+    Ok((writer.map_err(index_error)?, files))
 }
 
 impl Builder {
-    /// Adds a row that has this at the index's field. One without words takes no room.
+    /// Indexes a row's field value. A row without words is not stored.
     pub fn add(&mut self, mark: Mark, found: &Found<'_>) -> Result<()> {
         let (mut words, mut length) = (String::new(), 0_u32);
         each_word(found, &mut |word| {
@@ -88,35 +88,35 @@ impl Builder {
         }
         let (writer, _) = match &mut self.writer {
             Some(writer) => writer,
-            none => none.insert(begin()?),
+            none => none.insert(new_writer()?),
         };
         let mut document = TantivyDocument::new();
         document.add_text(WORDS, words);
-        writer.add_document(document).map_err(broken)?;
+        writer.add_document(document).map_err(index_error)?;
         self.rows.push((mark, length));
         Ok(())
     }
 
-    /// The segment, unless it has no rows.
+    /// Returns the segment, or `None` if it has no rows.
     pub fn finish(self) -> Result<Option<Segment>> {
         let Some((writer, files)) = self.writer else {
             return Ok(None);
         };
-        writer.finalize().map_err(broken)?;
+        writer.finalize().map_err(index_error)?;
         Segment::open(files, self.rows).map(Some)
     }
 }
 
 impl Segment {
     pub(crate) fn open(files: RamDirectory, mut rows: Vec<Row>) -> Result<Self> {
-        let index = Index::open(files.clone()).map_err(broken)?;
-        let reader = SegmentReader::open(&only_one(&index)?).map_err(broken)?;
+        let index = Index::open(files.clone()).map_err(index_error)?;
+        let reader = SegmentReader::open(&single_segment(&index)?).map_err(index_error)?;
         if reader.max_doc() as usize != rows.len() {
-            return Err(broken("a segment's row count is inconsistent"));
+            return Err(index_error("a segment's row count is inconsistent"));
         }
         rows.shrink_to_fit();
         Ok(Segment {
-            words: reader.inverted_index(WORDS).map_err(broken)?,
+            words: reader.inverted_index(WORDS).map_err(index_error)?,
             length: rows.iter().map(|(_, length)| u64::from(*length)).sum(),
             size: files.total_mem_usage() + size_of_val(&rows[..]) + OVERHEAD,
             files,
@@ -125,86 +125,86 @@ impl Segment {
         })
     }
 
-    /// One with the rows of several that are live, unless none is.
+    /// Merges the live rows of several segments. Returns `None` if there are none.
     pub(crate) fn merge(segments: &[Arc<Segment>], is_live: &impl Fn(&Mark) -> bool) -> Result<Option<Self>> {
-        let (mut rows, mut parts, mut live_ones) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut rows, mut parts, mut alive_sets) = (Vec::new(), Vec::new(), Vec::new());
         for segment in segments {
             let (before, mut live) = (rows.len(), BitSet::with_max_value(segment.rows.len() as u32));
-            for (number, row) in (0..).zip(&segment.rows).filter(|(_, (mark, _))| is_live(mark)) {
-                live.insert(number);
+            for (doc, row) in (0..).zip(&segment.rows).filter(|(_, (mark, _))| is_live(mark)) {
+                live.insert(doc);
                 rows.push(*row);
             }
             if rows.len() > before {
                 let mut bytes = Vec::new();
-                write_alive_bitset(&live, &mut bytes).map_err(broken)?;
-                live_ones.push(Some(AliveBitSet::open(OwnedBytes::new(bytes))));
-                parts.push(only_one(&segment.index)?);
+                write_alive_bitset(&live, &mut bytes).map_err(index_error)?;
+                alive_sets.push(Some(AliveBitSet::open(OwnedBytes::new(bytes))));
+                parts.push(single_segment(&segment.index)?);
             }
         }
         if rows.is_empty() {
             return Ok(None);
         }
         let files = RamDirectory::create();
-        merge_filtered_segments(&parts, settings(), live_ones, files.clone()).map_err(broken)?;
+        merge_filtered_segments(&parts, settings(), alive_sets, files.clone()).map_err(index_error)?;
         Segment::open(files, rows).map(Some)
     }
 
-    /// The memory that it takes, about, in bytes.
+    /// Approximate memory use in bytes.
     pub fn size(&self) -> usize {
         self.size
     }
 
-    /// Adds its rows to what is known of some words, dead rows among them.
-    pub fn count(&self, words: &[String], census: &mut TermStatistics) -> Result<()> {
-        census.rows += self.rows.len() as u64;
-        census.length += self.length;
-        for (word, rows) in words.iter().zip(&mut census.each) {
+    /// Adds this segment's document frequencies to `statistics`. Dead rows are included.
+    pub fn count(&self, words: &[String], statistics: &mut TermStatistics) -> Result<()> {
+        statistics.rows += self.rows.len() as u64;
+        statistics.length += self.length;
+        for (word, rows) in words.iter().zip(&mut statistics.each) {
             *rows += u64::from(
                 self.words
                     .doc_freq(&Term::from_field_text(WORDS, word))
-                    .map_err(broken)?,
+                    .map_err(index_error)?,
             );
         }
         Ok(())
     }
 
-    /// Tells the rows that have all of some words, each with its score.
-    pub fn find(&self, words: &[String], weights: &Weights, mut tell: impl FnMut(Mark, u64)) -> Result<()> {
-        let mut lists = Vec::with_capacity(words.len());
+    /// Calls `emit` with each row that contains all the words, and its score.
+    pub fn find(&self, words: &[String], weights: &Weights, mut emit: impl FnMut(Mark, u64)) -> Result<()> {
+        let mut postings = Vec::with_capacity(words.len());
         for word in words {
             let term = Term::from_field_text(WORDS, word);
             match self.words.read_postings(&term, IndexRecordOption::WithFreqs) {
-                Ok(Some(list)) => lists.push(list),
+                Ok(Some(list)) => postings.push(list),
                 Ok(None) => return Ok(()),
-                Err(error) => return Err(broken(error)),
+                Err(error) => return Err(index_error(error)),
             }
         }
-        let mut counts = vec![0; lists.len()];
-        // No row below it has all. Each list leaps to where the others are.
-        let mut number = if lists.is_empty() { TERMINATED } else { 0 };
-        while number != TERMINATED {
-            let candidate = number;
-            for list in &mut lists {
-                number = match list.doc() < number && number != TERMINATED {
-                    true => list.seek(number),
-                    false => number.max(list.doc()),
+        let mut counts = vec![0; postings.len()];
+        // Leapfrog intersection: no remaining match is below `doc`, so each posting list seeks to it.
+        let mut doc = if postings.is_empty() { TERMINATED } else { 0 };
+        while doc != TERMINATED {
+            let candidate = doc;
+            for list in &mut postings {
+                doc = match list.doc() < doc && doc != TERMINATED {
+                    true => list.seek(doc),
+                    false => doc.max(list.doc()),
                 };
             }
-            if number == candidate {
+            if doc == candidate {
                 counts
                     .iter_mut()
-                    .zip(&lists)
+                    .zip(&postings)
                     .for_each(|(count, list)| *count = list.term_freq());
-                let (mark, length) = self.rows[number as usize];
-                tell(mark, weights.score(length, &counts));
-                number += 1;
+                let (mark, length) = self.rows[doc as usize];
+                emit(mark, weights.score(length, &counts));
+                doc += 1;
             }
         }
         Ok(())
     }
 }
 
-fn only_one(index: &Index) -> Result<tantivy::Segment> {
-    let mut segments = index.searchable_segments().map_err(broken)?;
-    segments.pop().ok_or_else(|| broken("a segment is empty"))
+fn single_segment(index: &Index) -> Result<tantivy::Segment> {
+    let mut segments = index.searchable_segments().map_err(index_error)?;
+    segments.pop().ok_or_else(|| index_error("a segment is empty"))
 }

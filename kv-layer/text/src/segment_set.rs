@@ -1,6 +1,6 @@
 //! The segments of one index, and the policy for merging them.
 //!
-//! Nothing is deleted from a segment. A row is dead when its table says so, and is left behind at the next merge.
+//! Rows are never deleted in place. The table decides which rows are dead, and the next merge drops them.
 
 use std::sync::Arc;
 
@@ -8,84 +8,87 @@ use model::Result;
 
 use crate::{Mark, Segment};
 
-/// A segment is merged with all behind it when these have so many times its size: so there are few, and a row is seldom moved.
-const GROWTH: usize = 3;
-/// A segment of this size is merged with no other, which bounds the time and the memory of a merge.
-const LARGE: usize = 16 << 20;
-/// A segment is made anew when one in so many of its rows is dead. That is looked for each time that as many may have died.
-const ROWS_A_DEAD_ONE: usize = 4;
+/// A segment is merged with all later ones once they total this many times its size. This keeps segments few and
+/// rewrites rare.
+const MERGE_RATIO: usize = 3;
+/// Segments of this size are not merged with others, which bounds a merge's time and memory.
+const LARGE_SEGMENT_BYTES: usize = 16 << 20;
+/// A segment is rewritten when 1 in this many of its rows is dead. The check runs after enough records to kill that
+/// fraction of the index.
+const DEAD_ROW_DIVISOR: usize = 4;
 
-/// Segments, the large ones first. A clone shares them, and stays as it is.
+/// The segments of one index, large ones first. A clone is a snapshot that shares them.
 #[derive(Clone, Default)]
 pub struct Shelf {
     segments: Vec<Arc<Segment>>,
-    /// Records that have come since dead rows were looked for.
-    unswept: usize,
+    /// The number of records applied since the last check for dead rows.
+    since_purge: usize,
 }
 
 impl Shelf {
-    /// One with these segments, of whose rows any may be dead.
+    /// Wraps existing segments, which may contain any number of dead rows.
     pub fn of(segments: Vec<Segment>) -> Self {
         Shelf {
             segments: segments.into_iter().map(Arc::new).collect(),
-            unswept: usize::MAX,
+            since_purge: usize::MAX,
         }
     }
 
-    /// Its segments.
     pub fn segments(&self) -> &[Arc<Segment>] {
         &self.segments
     }
 
-    /// How many rows it has, dead ones among them.
+    /// The number of rows, including dead ones.
     pub fn rows(&self) -> usize {
         self.segments.iter().map(|segment| segment.rows.len()).sum()
     }
 
-    /// The memory that it takes, about, in bytes.
+    /// Approximate memory use in bytes.
     pub fn size(&self) -> usize {
         self.segments.iter().map(|segment| segment.size()).sum()
     }
 
-    /// Adds the rows of so many records, each of which may have ended another row.
+    /// Adds a segment built from `records` records, each of which may have superseded an indexed row, and merges if
+    /// needed.
     pub fn add(&mut self, new: Option<Segment>, records: usize, is_live: impl Fn(&Mark) -> bool) -> Result<()> {
         self.segments.extend(new.map(Arc::new));
         if let Some(first) = self.first_to_merge() {
             let merged = Segment::merge(&self.segments[first..], &is_live)?;
             self.segments.splice(first.., merged.map(Arc::new));
         }
-        self.unswept = self.unswept.saturating_add(records);
-        if self.unswept >= self.rows() / ROWS_A_DEAD_ONE {
-            self.unswept = 0;
-            self.sweep(&is_live)?;
+        self.since_purge = self.since_purge.saturating_add(records);
+        if self.since_purge >= self.rows() / DEAD_ROW_DIVISOR {
+            self.since_purge = 0;
+            self.purge_dead_rows(&is_live)?;
         }
         Ok(())
     }
 
     fn first_to_merge(&self) -> Option<usize> {
-        let (mut behind, mut first) = (0, None);
-        for (place, segment) in self.segments.iter().enumerate().rev() {
-            if segment.size() >= LARGE || behind >= GROWTH * LARGE {
+        let (mut later_bytes, mut first) = (0, None);
+        for (index, segment) in self.segments.iter().enumerate().rev() {
+            if segment.size() >= LARGE_SEGMENT_BYTES || later_bytes >= MERGE_RATIO * LARGE_SEGMENT_BYTES {
                 break;
             }
-            if behind >= GROWTH * segment.size() {
-                first = Some(place);
+            if later_bytes >= MERGE_RATIO * segment.size() {
+                first = Some(index);
             }
-            behind += segment.size();
+            later_bytes += segment.size();
         }
         first
     }
 
-    fn sweep(&mut self, is_live: &impl Fn(&Mark) -> bool) -> Result<()> {
-        for place in (0..self.segments.len()).rev() {
-            let rows = &self.segments[place].rows;
-            if rows.iter().filter(|(mark, _)| !is_live(mark)).count() * ROWS_A_DEAD_ONE >= rows.len() {
-                let swept = Segment::merge(&self.segments[place..=place], is_live)?;
-                self.segments.splice(place..=place, swept.map(Arc::new));
+    fn purge_dead_rows(&mut self, is_live: &impl Fn(&Mark) -> bool) -> Result<()> {
+        for index in (0..self.segments.len()).rev() {
+            let rows = &self.segments[index].rows;
+            if rows.iter().filter(|(mark, _)| !is_live(mark)).count() * DEAD_ROW_DIVISOR >= rows.len() {
+                let purged = Segment::merge(&self.segments[index..=index], is_live)?;
+                self.segments.splice(index..=index, purged.map(Arc::new));
             }
         }
-        // One that has shrunk goes behind the large ones, where it is merged again.
-        self.segments.sort_by_key(|segment| segment.size() < LARGE);
+        // Move segments that have shrunk after the large ones, so that they can be merged again.
+        self.segments
+            .sort_by_key(|segment| segment.size() < LARGE_SEGMENT_BYTES);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! A shelf answers what the texts themselves would.
+//! The index must give the same results as searching the texts directly.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
     #[test]
-    fn rows_have_their_scores_after_merges_and_as_bytes(
+    fn scores_survive_merges_and_serialization(
         steps in prop::collection::vec(prop::collection::vec((any::<u8>(), "([a-dÄ] ){0,6}"), 0..200), 1..9),
         words in "([a-e] ){0,3}",
     ) {
@@ -59,7 +59,7 @@ proptest! {
 }
 
 #[test]
-fn segments_stay_few_and_dead_rows_go() {
+fn merges_bound_segment_count_and_drop_dead_rows() {
     let (mut shelf, mut rows, mut offset) = (Shelf::default(), Rows::new(), 0);
     for key in 0..60 {
         write(&mut shelf, &mut rows, &mut offset, vec![(key, "tea".to_owned())]);

@@ -1,4 +1,4 @@
-//! What one source record does to a view, and how changes travel between brokers.
+//! The effect of a source record on a view, and its wire format between brokers.
 //!
 //! ```text
 //! response  length u32 | JSON: for each source partition its share without the changes, or an error | changes of each share
@@ -13,13 +13,12 @@ use crate::Share;
 /// The effect of one source record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change<'a> {
-    /// What it does.
     pub kind: ChangeKind,
-    /// The record's offset.
+    /// The source record's offset.
     pub offset: i64,
     /// The source's leader epoch at that offset.
     pub epoch: i32,
-    /// The record's timestamp.
+    /// The source record's timestamp.
     pub timestamp: i64,
     /// The key of the view's row.
     pub key: &'a [u8],
@@ -38,9 +37,9 @@ pub enum ChangeKind {
     Delete = 2,
     /// The value is an event for the key's group.
     Add = 3,
-    /// The record is invalid, and deletes its key's row. The value is the reason.
+    /// The source record is invalid, so the row with its key is deleted. The value is the error message.
     InvalidRow = 4,
-    /// The record is invalid, and concerns no row. The value is the reason.
+    /// The source record is invalid and maps to no row. The value is the error message.
     Invalid = 5,
     /// The source table was truncated.
     Truncate = 6,
@@ -73,7 +72,7 @@ impl<'a> Change<'a> {
         put_bytes(out, self.value);
     }
 
-    /// Takes the first change from `bytes`.
+    /// Decodes one change and advances `bytes` past it.
     #[inline]
     pub(crate) fn decode(bytes: &mut &'a [u8]) -> Result<Self, FormatError> {
         use ChangeKind::{Add, Delete, Invalid, InvalidRow, Put, PutPartial, Truncate};

@@ -20,66 +20,61 @@ pub struct Checkpoint {
     pub positions: Vec<Position>,
     /// When the view was created or last resumed.
     pub(crate) started_ms: i64,
-    /// The view has every record that was below a high watermark at this time. 0 until it has caught up once.
+    /// The view includes every record that was below the source's high watermarks at this time. 0 until it first
+    /// catches up.
     pub caught_up_ms: i64,
-    /// Whether it has read everything that was committed when it was created.
+    /// Whether the view has read everything that was committed when it was created.
     pub is_built: bool,
     /// Windows that end at or before this time have expired.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub horizon_ms: Option<i64>,
-    /// Invalid records.
+    /// The number of invalid records skipped.
     pub skipped: u64,
-    /// Records of expired windows.
+    /// The number of records dropped because their window had expired.
     pub late: u64,
-    /// Debezium placeholders for which there was no earlier value.
+    /// The number of Debezium placeholders that had no earlier value to fill in.
     pub unfilled: u64,
     /// The latest invalid records, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub recent_skips: Vec<Skip>,
-    /// Why it has stopped.
+    /// Set while the partition is stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop: Option<Stop>,
-    /// The value of `weir.view.resume` that it has acted on.
+    /// The last value of `weir.view.resume` that was handled.
     pub(crate) resumed: i64,
-    /// It was resumed, and passes over missing records until it has caught up.
+    /// Set after a resume: missing source records are skipped until the view has caught up.
     pub(crate) accepts_loss: bool,
-    /// The source partition and offset of the record that stopped it before it was resumed.
+    /// The source partition and offset of the record that stopped the view before the last resume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) accepted: Option<(i32, i64)>,
 }
 
-/// The next offset to read in a source partition, and the leader epoch that led up to it (-1 if unknown).
+/// The next offset to read in a source partition, and the leader epoch of the last batch read (-1 if unknown).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "(i64, i32)", into = "(i64, i32)")]
 pub struct Position {
-    /// The offset.
     pub next: i64,
-    /// The epoch.
     pub epoch: i32,
 }
 
 /// An invalid source record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skip {
-    /// Its source partition.
     pub partition: i32,
-    /// Its offset.
     pub offset: i64,
-    /// What is wrong with it.
     pub reason: String,
 }
 
 /// Why a view partition has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
-    /// The cause.
     pub reason: String,
     /// The source partition and offset, if one record is the cause.
     pub(crate) record: Option<(i32, i64)>,
 }
 
 impl Position {
-    /// Wherever the log starts when it is first read.
+    /// Resolves to the log start offset on the first read.
     pub const EARLIEST: Position = Position::at(-1);
 
     pub(crate) const fn at(next: i64) -> Self {
@@ -100,7 +95,7 @@ impl From<Position> for (i64, i32) {
 }
 
 impl Checkpoint {
-    pub(crate) fn first(source_partitions: usize, now_ms: i64) -> Self {
+    pub(crate) fn initial(source_partitions: usize, now_ms: i64) -> Self {
         Checkpoint {
             version: VERSION,
             positions: vec![Position::EARLIEST; source_partitions],
@@ -111,11 +106,13 @@ impl Checkpoint {
 
     /// The next offset to read in a source partition.
     pub fn next_offset(&self, partition: i32) -> i64 {
-        let position = usize::try_from(partition).ok().and_then(|it| self.positions.get(it));
+        let position = usize::try_from(partition)
+            .ok()
+            .and_then(|index| self.positions.get(index));
         position.map_or(0, |position| position.next.max(0))
     }
 
-    /// Whether the view has all records below each of these offsets, given with their source partitions.
+    /// Whether the view has read up to each of these (source partition, end offset) pairs.
     pub fn has_reached(&self, ends: &[(i32, i64)]) -> bool {
         ends.iter().all(|(partition, end)| self.next_offset(*partition) >= *end)
     }
@@ -126,15 +123,17 @@ impl Checkpoint {
         stop.map(|stop| stop.reason.as_str())
     }
 
-    /// The time since which the view may lack records.
+    /// The later of the start time and the caught-up time. The view may lack records written after it.
     pub(crate) fn complete_ms(&self) -> i64 {
         self.started_ms.max(self.caught_up_ms)
     }
 
-    /// The time by which a replica may expire tombstones once it has applied this checkpoint, which it did not have at `absent_ms`.
+    /// The "current time" for tombstone expiry on a replica that has applied this checkpoint. `absent_ms` is a local
+    /// time at which it had not yet applied it.
     ///
-    /// A tombstone must outlive the older records that lagging source partitions still have, so time ends at the caught-up time. That is
-    /// another broker's clock: `absent_ms`, from the replica's own, protects this checkpoint's tombstone whatever the skew.
+    /// A tombstone must outlive older records that are still unread in lagging source partitions, so the result is
+    /// capped at the caught-up time. That comes from another broker's clock; the cap at `absent_ms` protects this
+    /// checkpoint's own tombstone from clock skew.
     pub fn tombstone_clock_ms(&self, absent_ms: i64) -> i64 {
         if PlantedBug::CleanerDropsLastCheckpoint.is_planted() {
             return self.caught_up_ms;

@@ -10,7 +10,7 @@ pub const SETTING: &str = "weir.view";
 /// The topic setting whose increase restarts a stopped view.
 pub const RESUME_SETTING: &str = "weir.view.resume";
 const VERSION: u32 = 1;
-/// The most fields in a key, a group or one kind of measure.
+/// Maximum number of fields in `key`, in `group_by`, or per aggregate function.
 const MAX_FIELDS: usize = 32;
 /// The longest window and retention: 100 years.
 const MAX_SPAN_MS: i64 = 100 * 365 * 86_400_000;
@@ -23,7 +23,7 @@ pub struct Definition {
     pub version: u32,
     /// The source topic.
     pub source: String,
-    /// Its id, in base64 as Kafka shows it.
+    /// The source's topic id, in Kafka's base64 form.
     pub source_id: String,
     /// The format of the source's values.
     pub format: Format,
@@ -60,7 +60,7 @@ pub struct Definition {
     /// The field with the event time. Without it, the record's timestamp is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_field: Option<String>,
-    /// What an invalid record does.
+    /// How invalid source records are handled.
     pub on_error: OnError,
 }
 
@@ -87,14 +87,14 @@ pub enum Envelope {
     Debezium,
 }
 
-/// What an invalid record does.
+/// How a view handles an invalid source record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnError {
-    /// It is counted, and deletes its key's row.
+    /// Count the record, delete the row with its key, and continue.
     #[default]
     Skip,
-    /// It stops the view.
+    /// Stop the view.
     Stop,
 }
 
@@ -115,7 +115,7 @@ pub(crate) struct Measure {
     pub(crate) column: String,
 }
 
-/// Why a definition is refused.
+/// Why a definition is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct DefinitionError(String);
@@ -146,12 +146,12 @@ impl Definition {
         definition.validate().map(|()| definition)
     }
 
-    /// The value of the setting.
+    /// Serializes the definition for the `weir.view` setting.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a definition has only strings and integers")
     }
 
-    /// Whether the rows are groups of records.
+    /// Whether the view aggregates records, as opposed to keeping each key's latest value.
     pub fn is_aggregate(&self) -> bool {
         let lists = [&self.group_by, &self.sum, &self.avg, &self.min, &self.max];
         self.window_ms.is_some() || lists.iter().any(|list| !list.is_empty())
@@ -178,7 +178,7 @@ impl Definition {
             "an aggregate is keyed by --group-by and --window: omit --key",
         )?;
         if self.unwrap == Some(Envelope::Debezium) {
-            self.check_keeps_key("Debezium events update and delete rows")?;
+            self.require_source_key("Debezium events update and delete rows")?;
         }
         require(
             self.window_ms.is_some() || (self.retain_ms.is_none() && self.time_field.is_none()),
@@ -190,15 +190,15 @@ impl Definition {
             "--window and --retain must be between 1 ms and 100 years",
         )?;
         self.filter()?;
-        fields(&self.key)?;
-        fields(self.time_field.as_slice())?;
+        parse_fields(&self.key)?;
+        parse_fields(self.time_field.as_slice())?;
         self.check_columns()
     }
 
     /// Checks that the view can be computed from a source with this cleanup policy.
     pub fn check_source(&self, is_compacted: bool) -> Result<(), DefinitionError> {
         match is_compacted {
-            true => self.check_keeps_key(&format!(
+            true => self.require_source_key(&format!(
                 "'{}' is compacted, so its records replace each other",
                 self.source
             )),
@@ -219,7 +219,7 @@ impl Definition {
         )
     }
 
-    fn check_keeps_key(&self, because: &str) -> Result<(), DefinitionError> {
+    fn require_source_key(&self, because: &str) -> Result<(), DefinitionError> {
         let problem = format!(
             "{because}, but aggregates and --key never retract an earlier record: create a latest-value view, and use an index \
              or a group-by query on it"
@@ -230,10 +230,10 @@ impl Definition {
     fn check_columns(&self) -> Result<(), DefinitionError> {
         let windows = self.window_ms.iter().flat_map(|_| ["window_start", "window_end"]);
         let mut columns: BTreeSet<String> = windows.chain(["count"]).map(str::to_owned).collect();
-        let groups: Vec<_> = fields(&self.group_by)?.iter().map(column).collect();
+        let groups: Vec<_> = parse_fields(&self.group_by)?.iter().map(column_name).collect();
         for name in groups
             .into_iter()
-            .chain(self.measures()?.into_iter().map(|it| it.column))
+            .chain(self.measures()?.into_iter().map(|measure| measure.column))
         {
             let problem = format!("the view's rows would have two fields named '{name}'");
             require(columns.insert(name), &problem)?;
@@ -255,9 +255,9 @@ impl Definition {
         ];
         let mut measures = Vec::new();
         for (function, prefix, names) in lists {
-            measures.extend(fields(names)?.into_iter().map(|field| Measure {
+            measures.extend(parse_fields(names)?.into_iter().map(|field| Measure {
                 function,
-                column: format!("{prefix}_{}", column(&field)),
+                column: format!("{prefix}_{}", column_name(&field)),
                 field,
             }));
         }
@@ -265,7 +265,7 @@ impl Definition {
     }
 }
 
-pub(crate) fn fields(names: &[String]) -> Result<Vec<FieldPath>, DefinitionError> {
+pub(crate) fn parse_fields(names: &[String]) -> Result<Vec<FieldPath>, DefinitionError> {
     require(
         names.len() <= MAX_FIELDS,
         &format!("a list can have at most {MAX_FIELDS} fields"),
@@ -283,6 +283,6 @@ pub(crate) fn fields(names: &[String]) -> Result<Vec<FieldPath>, DefinitionError
 }
 
 /// The name of a source field in an aggregate's rows.
-pub(crate) fn column(field: &FieldPath) -> String {
+pub(crate) fn column_name(field: &FieldPath) -> String {
     field.names().join("_")
 }

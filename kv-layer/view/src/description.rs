@@ -4,67 +4,64 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Checkpoint, Definition, Skip};
 
-/// The state of a view or of one partition. A view has the greatest state of its partitions.
+/// The state of a view or one of its partitions, in order of severity. A view has the most severe state of its
+/// partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ViewState {
-    /// It follows its source.
+    /// The view is following its source.
     Running,
-    /// It has not yet read everything that the source had when the view was created.
+    /// The view has not yet read everything that the source had when the view was created.
     Building,
-    /// It cannot make progress at the moment, and retries.
+    /// The view temporarily cannot make progress, and is retrying.
     Paused,
     /// A partition's leader cannot be reached.
     Unavailable,
-    /// It needs an operator.
+    /// The view needs operator action to continue.
     Stopped,
 }
 
 /// What a replica reports about a view partition.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct PartitionStatus {
-    /// The broker that reports.
+    /// The id of the reporting broker.
     pub broker: i32,
     /// The last committed checkpoint.
     pub checkpoint: Option<Checkpoint>,
-    /// Why it is stopped.
+    /// The reason, if the partition is stopped.
     pub stopped: Option<String>,
-    /// Why it is paused.
+    /// The reason, if the partition is paused.
     pub paused: Option<String>,
 }
 
-/// A view.
+/// A view's definition and status, combined over all partitions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Description {
-    /// Its name.
     pub name: String,
     /// The source topic.
     pub source: String,
-    /// Its state.
     pub state: ViewState,
-    /// Why it is paused, unavailable or stopped.
+    /// Why the view is paused, unavailable or stopped.
     pub reason: Option<String>,
-    /// Committed source offsets that its slowest partition has not read. `None` if a leader cannot be reached.
+    /// The lag of the slowest partition, in committed source offsets. `None` if a leader is unreachable.
     pub lag_offsets: Option<i64>,
-    /// The time since that partition was last caught up; 0 without lag.
+    /// The longest time since a lagging partition was last caught up; 0 without lag.
     pub lag_seconds: Option<i64>,
-    /// Invalid source records.
+    /// The number of invalid source records skipped.
     pub skipped: u64,
-    /// Source records whose window had expired.
+    /// The number of source records dropped because their window had expired.
     pub late: u64,
-    /// Debezium placeholders for which there was no earlier value.
+    /// The number of Debezium placeholders that had no earlier value to fill in.
     pub unfilled: u64,
     /// The latest invalid records of each view partition.
     pub recent_skips: Vec<Skip>,
     /// The last stable offset of each source partition, if all their leaders can be reached.
     pub source_ends: Option<Vec<i64>>,
-    /// Its definition.
     pub definition: Definition,
-    /// Its partitions.
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// One partition of a view. The fields mean what those of [`Description`] mean.
+/// The status of one view partition. See [`Description`] for the fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PartitionDescription {
     pub partition: i32,
@@ -78,7 +75,6 @@ pub struct PartitionDescription {
 }
 
 impl ViewState {
-    /// All states.
     pub const ALL: [Self; 5] = [
         Self::Running,
         Self::Building,
@@ -87,7 +83,7 @@ impl ViewState {
         Self::Stopped,
     ];
 
-    /// Its name in JSON.
+    /// The state's name in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -102,10 +98,9 @@ impl ViewState {
 impl PartitionStatus {
     /// Whether the partition has finished building.
     pub fn is_built(&self) -> bool {
-        self.checkpoint.as_ref().is_some_and(|it| it.is_built)
+        self.checkpoint.as_ref().is_some_and(|last| last.is_built)
     }
 
-    /// The partition's state.
     pub fn state(&self) -> ViewState {
         match (&self.stopped, &self.paused) {
             (Some(_), _) => ViewState::Stopped,
@@ -117,8 +112,8 @@ impl PartitionStatus {
 
     /// The time since the partition was last caught up.
     pub fn seconds_behind(&self, now_ms: i64) -> i64 {
-        let since_ms = self.checkpoint.as_ref().map_or(now_ms, |it| match it.caught_up_ms {
-            0 => it.started_ms,
+        let since_ms = self.checkpoint.as_ref().map_or(now_ms, |last| match last.caught_up_ms {
+            0 => last.started_ms,
             caught_up_ms => caught_up_ms,
         });
         (now_ms - since_ms).max(0) / 1000
@@ -136,23 +131,23 @@ impl Description {
     ) -> Self {
         let describe = |(partition, status)| PartitionDescription::new(partition, status, source_ends, now_ms);
         let partitions: Vec<_> = (0..).zip(statuses).map(describe).collect();
-        let worst = partitions.iter().rev().max_by_key(|it| it.state);
-        let largest = |of: fn(&PartitionDescription) -> Option<i64>| {
-            partitions.iter().try_fold(0, |largest, it| Some(of(it)?.max(largest)))
+        let worst = partitions.iter().rev().max_by_key(|p| p.state);
+        let largest = |field: fn(&PartitionDescription) -> Option<i64>| {
+            partitions.iter().try_fold(0, |largest, p| Some(field(p)?.max(largest)))
         };
-        let checkpoints = || statuses.iter().flatten().filter_map(|it| it.checkpoint.as_ref());
-        let mut recent_skips: Vec<_> = checkpoints().flat_map(|it| it.recent_skips.clone()).collect();
-        recent_skips.sort_by_key(|it| (it.partition, it.offset));
+        let checkpoints = || statuses.iter().flatten().filter_map(|p| p.checkpoint.as_ref());
+        let mut recent_skips: Vec<_> = checkpoints().flat_map(|p| p.recent_skips.clone()).collect();
+        recent_skips.sort_by_key(|p| (p.partition, p.offset));
         Description {
             name: name.to_owned(),
             source: definition.source.clone(),
-            state: worst.map_or(ViewState::Unavailable, |it| it.state),
-            reason: worst.and_then(|it| it.reason.clone()),
-            lag_offsets: largest(|it| it.lag_offsets),
-            lag_seconds: largest(|it| it.lag_seconds),
-            skipped: checkpoints().map(|it| it.skipped).sum(),
-            late: checkpoints().map(|it| it.late).sum(),
-            unfilled: checkpoints().map(|it| it.unfilled).sum(),
+            state: worst.map_or(ViewState::Unavailable, |p| p.state),
+            reason: worst.and_then(|p| p.reason.clone()),
+            lag_offsets: largest(|p| p.lag_offsets),
+            lag_seconds: largest(|p| p.lag_seconds),
+            skipped: checkpoints().map(|p| p.skipped).sum(),
+            late: checkpoints().map(|p| p.late).sum(),
+            unfilled: checkpoints().map(|p| p.unfilled).sum(),
             recent_skips,
             source_ends: source_ends.map(|ends| ends.iter().map(|(_, end)| *end).collect()),
             definition: definition.clone(),
@@ -169,27 +164,27 @@ impl PartitionDescription {
         now_ms: i64,
     ) -> Self {
         let status = report.as_ref().ok();
-        let checkpoint = status.and_then(|it| it.checkpoint.as_ref());
-        let next = |partition| checkpoint.map_or(0, |it| it.next_offset(partition));
-        let lag = |ends: &[(i32, i64)]| ends.iter().map(|(it, end)| (end - next(*it)).max(0)).sum::<i64>();
+        let checkpoint = status.and_then(|p| p.checkpoint.as_ref());
+        let next = |partition| checkpoint.map_or(0, |p| p.next_offset(partition));
+        let lag = |ends: &[(i32, i64)]| ends.iter().map(|(p, end)| (end - next(*p)).max(0)).sum::<i64>();
         let lag_offsets = status.and(source_ends).map(lag);
         PartitionDescription {
             partition,
-            leader: status.map(|it| it.broker),
+            leader: status.map(|p| p.broker),
             state: status.map_or(ViewState::Unavailable, PartitionStatus::state),
             reason: match report {
                 Ok(status) => status.stopped.clone().or_else(|| status.paused.clone()),
                 Err(reason) => Some(reason.clone()),
             },
             lag_offsets,
-            lag_seconds: status.map(|it| {
+            lag_seconds: status.map(|p| {
                 if lag_offsets == Some(0) {
                     0
                 } else {
-                    it.seconds_behind(now_ms)
+                    p.seconds_behind(now_ms)
                 }
             }),
-            source_offsets: (0..checkpoint.map_or(0, |it| it.positions.len() as i32))
+            source_offsets: (0..checkpoint.map_or(0, |p| p.positions.len() as i32))
                 .map(next)
                 .collect(),
         }

@@ -1,4 +1,5 @@
-//! Materialized views: tables that are derived from another topic, the *source*. This crate decides; the broker does the I/O.
+//! Materialized views: tables that are derived from another topic, the *source*. This crate has the logic; the broker
+//! does the I/O.
 //!
 //! A source partition's leader maps records to [`Change`]s with a [`Mapper`], and collects one view partition's [`Share`] of them. That
 //! view partition's leader folds shares with a [`Writer`] into a [`Batch`] of rows that ends with a [`Checkpoint`]. Each replica applies

@@ -7,18 +7,18 @@ use jiff::Timestamp;
 use model::{FieldPath, Filter, Found, KeyFormat, KeyPartitioner, Picker, json};
 use serde_json::Value;
 
-use crate::definition::{Measure, column, fields};
+use crate::definition::{Measure, column_name, parse_fields};
 use crate::planted::PlantedBug;
 use crate::tally::Event;
 use crate::unwrap::{self, Unwrap, UnwrapError};
 use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch};
 
-/// The longest reason for skipping a record. Checkpoints carry a few.
+/// Skip reasons are truncated to this length, because checkpoints store several of them.
 const MAX_REASON_BYTES: usize = 200;
 /// The key of the only row of an aggregate without groups and windows.
 pub(crate) const ONLY_GROUP: &str = "all";
 
-/// A definition that is ready to be applied to records.
+/// A compiled view definition.
 #[derive(Debug)]
 pub struct Mapper {
     definition: Definition,
@@ -26,10 +26,10 @@ pub struct Mapper {
     partitions: i32,
     filter: Option<Filter>,
     key_fields: Vec<FieldPath>,
-    /// Their names in the rows of an aggregate.
+    /// The column names of `key_fields` in an aggregate's rows.
     key_columns: Vec<String>,
     pub(crate) measures: Vec<Measure>,
-    /// Picks the key fields, then those of the measures, then the time field.
+    /// Extracts the key fields, then the aggregated fields, then the time field.
     picker: Picker,
 }
 
@@ -45,16 +45,13 @@ pub struct SourceRecord<'r> {
 /// The view partitions that get a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// This one.
     One(i32),
-    /// All of them.
     All,
 }
 
 /// Why a value in the schema registry's format cannot be decoded.
 #[derive(Debug)]
 pub enum DecodeError {
-    /// It is invalid.
     Invalid(String),
     /// The registry is unavailable.
     Unavailable(String),
@@ -67,7 +64,7 @@ pub struct Paused(pub String);
 
 /// Decodes the schema registry's format to JSON.
 type Decode<'a> = &'a dyn Fn(&[u8]) -> Result<Bytes, DecodeError>;
-/// A key or value, often the source record's own.
+/// A key or value, borrowed from the source record if possible.
 type Field<'r> = Cow<'r, [u8]>;
 /// A change's kind, key and value.
 type Effect<'r> = (ChangeKind, Field<'r>, Field<'r>);
@@ -93,14 +90,14 @@ fn invalid_envelope(error: UnwrapError) -> DecodeError {
 }
 
 impl Mapper {
-    /// For a view with this `kv.key` and number of partitions.
+    /// Compiles a definition for a view with this `kv.key` and partition count.
     pub fn new(definition: Definition, keys: KeyFormat, partitions: i32) -> Result<Self, DefinitionError> {
         assert!(partitions > 0, "a topic has a partition");
-        let key_fields = [fields(&definition.key)?, fields(&definition.group_by)?].concat();
-        let (measures, time) = (definition.measures()?, fields(definition.time_field.as_slice())?);
+        let key_fields = [parse_fields(&definition.key)?, parse_fields(&definition.group_by)?].concat();
+        let (measures, time) = (definition.measures()?, parse_fields(definition.time_field.as_slice())?);
         let picked = key_fields
             .iter()
-            .chain(measures.iter().map(|it| &it.field))
+            .chain(measures.iter().map(|measure| &measure.field))
             .chain(&time);
         Ok(Mapper {
             picker: Picker::new(picked),
@@ -108,13 +105,12 @@ impl Mapper {
             definition,
             keys,
             partitions,
-            key_columns: key_fields.iter().map(column).collect(),
+            key_columns: key_fields.iter().map(column_name).collect(),
             key_fields,
             measures,
         })
     }
 
-    /// The definition.
     pub fn definition(&self) -> &Definition {
         &self.definition
     }
@@ -124,7 +120,7 @@ impl Mapper {
         Some(self.partition(&self.keys.stored(key).ok()?))
     }
 
-    /// Adds the change that a record makes, if any, to the changes of its batch.
+    /// Maps a record, and appends the resulting change, if any, to `batch`.
     pub fn map(&self, record: &SourceRecord<'_>, decode: Decode<'_>, batch: &mut MappedBatch) -> Result<(), Paused> {
         let (kind, key, value) = match self.effect(record, decode) {
             Ok(Some(effect)) => effect,
@@ -132,7 +128,7 @@ impl Mapper {
             Err(DecodeError::Unavailable(reason)) => return Err(Paused(reason)),
             Err(DecodeError::Invalid(mut reason)) => {
                 reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
-                match self.keeps_key().then(|| self.record_key(record, decode)) {
+                match self.uses_source_key().then(|| self.record_key(record, decode)) {
                     Some(Ok(key)) => (ChangeKind::InvalidRow, key, reason.into_bytes().into()),
                     Some(Err(DecodeError::Unavailable(reason))) => return Err(Paused(reason)),
                     _ => (ChangeKind::Invalid, EMPTY, reason.into_bytes().into()),
@@ -141,7 +137,7 @@ impl Mapper {
         };
         let target = match kind {
             ChangeKind::Truncate => Target::All,
-            // One partition counts it.
+            // Send it to one partition only, so that it is counted once.
             ChangeKind::Invalid => Target::One(0),
             _ => Target::One(self.partition(&key)),
         };
@@ -169,7 +165,7 @@ impl Mapper {
         KeyPartitioner::Murmur2.partition(key, self.partitions)
     }
 
-    fn keeps_key(&self) -> bool {
+    fn uses_source_key(&self) -> bool {
         self.key_fields.is_empty() && !self.definition.is_aggregate()
     }
 
@@ -182,7 +178,7 @@ impl Mapper {
 
     fn effect<'r>(&self, record: &SourceRecord<'r>, decode: Decode<'_>) -> Result<Option<Effect<'r>>, DecodeError> {
         let keyed = |kind, value| Ok(Some((kind, self.record_key(record, decode)?, value)));
-        let delete = || match self.keeps_key() {
+        let delete = || match self.uses_source_key() {
             true => keyed(ChangeKind::Delete, EMPTY),
             false => Err(invalid("the record has no value")),
         };
@@ -194,12 +190,12 @@ impl Mapper {
         };
         let row = match self
             .envelope()
-            .map(|it| it.value(&json))
+            .map(|envelope| envelope.value(&json))
             .transpose()
             .map_err(invalid_envelope)?
         {
             None => json,
-            Some(unwrap::Event::Row { json, has_unavailable }) if has_unavailable && self.keeps_key() => {
+            Some(unwrap::Event::Row { json, has_unavailable }) if has_unavailable && self.uses_source_key() => {
                 return keyed(ChangeKind::PutPartial, json.into());
             }
             Some(unwrap::Event::Row { json, .. }) => json.into(),
@@ -209,9 +205,9 @@ impl Mapper {
         };
         if self.definition.is_aggregate() {
             let passes = self.filter.is_none() || self.passes(&row).map_err(invalid_json)?;
-            return passes.then(|| self.event(record, &row)).transpose();
+            return passes.then(|| self.group_event(record, &row)).transpose();
         }
-        let key = match self.keeps_key() {
+        let key = match self.uses_source_key() {
             true => self.record_key(record, decode),
             false => self.field_key(&row),
         };
@@ -227,11 +223,11 @@ impl Mapper {
     fn record_key<'r>(&self, record: &SourceRecord<'r>, decode: Decode<'_>) -> Result<Field<'r>, DecodeError> {
         let key = record.key.ok_or_else(|| invalid("the record has no key"))?;
         let Some(envelope) = self.envelope() else {
-            return self.checked(key.into());
+            return self.validate_key(key.into());
         };
         let is_framed = self.definition.format == Format::Schema && key.first() == Some(&0);
         let decoded = is_framed.then(|| decode(key)).transpose()?;
-        self.stored(
+        self.stored_key(
             &envelope
                 .key(decoded.as_deref().unwrap_or(key))
                 .map_err(invalid_envelope)?,
@@ -245,11 +241,11 @@ impl Mapper {
             value => Ok(key_text(&value).into()),
         };
         let parts: Result<Vec<_>, _> = self.key_fields.iter().zip(&found).map(part).collect();
-        self.stored(join(&parts?).as_bytes())
+        self.stored_key(join(&parts?).as_bytes())
     }
 
-    fn stored(&self, key: &[u8]) -> Result<Field<'static>, DecodeError> {
-        self.checked(
+    fn stored_key(&self, key: &[u8]) -> Result<Field<'static>, DecodeError> {
+        self.validate_key(
             self.keys
                 .stored(key)
                 .map_err(|_| self.invalid_key())?
@@ -258,7 +254,7 @@ impl Mapper {
         )
     }
 
-    fn checked<'r>(&self, key: Field<'r>) -> Result<Field<'r>, DecodeError> {
+    fn validate_key<'r>(&self, key: Field<'r>) -> Result<Field<'r>, DecodeError> {
         self.keys.check(&key).map_err(|_| self.invalid_key())?;
         match *key == *CHECKPOINT_KEY {
             true => Err(invalid("the key __weir_checkpoint is reserved")),
@@ -271,7 +267,7 @@ impl Mapper {
     }
 
     /// The change that adds a record to its group.
-    fn event(&self, record: &SourceRecord<'_>, row: &[u8]) -> Result<Effect<'static>, DecodeError> {
+    fn group_event(&self, record: &SourceRecord<'_>, row: &[u8]) -> Result<Effect<'static>, DecodeError> {
         let found = self.picker.pick(row).map_err(invalid_json)?;
         let (groups, rest) = found.split_at(self.key_fields.len());
         let (amounts, time) = rest.split_at(self.measures.len());
@@ -306,7 +302,7 @@ impl Mapper {
         if let Some((start_ms, end_ms)) = window {
             let text = |ms| {
                 Timestamp::from_millisecond(ms)
-                    .map(|it| it.to_string())
+                    .map(|time| time.to_string())
                     .map_err(|_| invalid("the event time is out of range"))
             };
             let (start, end) = (text(start_ms)?, text(end_ms)?);
@@ -322,7 +318,7 @@ impl Mapper {
         if let Some((measure, _)) = measured.find(|(_, found)| !matches!(found, Found::Null | Found::Number(_))) {
             return Err(invalid(format!("the field {} is not a number", measure.field)));
         }
-        Ok((ChangeKind::Add, self.stored(join(&parts).as_bytes())?, value.into()))
+        Ok((ChangeKind::Add, self.stored_key(join(&parts).as_bytes())?, value.into()))
     }
 
     /// The start and end of a record's window, if the view has windows.
@@ -366,8 +362,8 @@ fn scalar(row: &[u8], field: &FieldPath, found: &Found<'_>) -> Result<Value, Dec
 fn inexact_text<'r>(row: &'r [u8], field: &FieldPath) -> Option<&'r [u8]> {
     let child = |object: &'r [u8], name: &String| {
         let mut last = None;
-        json::each_field(object, |it, value| {
-            if it.to_str().as_deref() == Some(name.as_str()) {
+        json::each_field(object, |key, value| {
+            if key.to_str().as_deref() == Some(name.as_str()) {
                 last = Some(value);
             }
         })?;

@@ -1,6 +1,6 @@
-//! Bugs that the simulation plants, to show that it finds them. Other builds do not have them.
+//! Bugs that tests inject to prove that the simulation detects them. They are compiled out of other builds.
 
-/// A rule that a test switches off.
+/// Each variant disables one correctness rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PlantedBug {
     ReadPastHighWatermark,

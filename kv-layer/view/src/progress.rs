@@ -1,7 +1,8 @@
-//! Finds the caught-up time: when the source's high watermarks were last sampled and have since been reached.
+//! Tracks the caught-up time: the time of the latest sample of the source's high watermarks that the view has since
+//! reached.
 //!
-//! Last stable offsets would not do. An open transaction hides records that are older than the sample, and these must still find the
-//! tombstones that overrule them.
+//! Last stable offsets are not enough. An open transaction hides records older than the sample, and the tombstones that
+//! supersede them must still exist when they arrive.
 
 use crate::Share;
 use crate::planted::PlantedBug;
@@ -9,24 +10,24 @@ use crate::planted::PlantedBug;
 /// What a leader has learned about one source partition during its epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress {
-    /// The oldest high watermark that is not reached yet, and a time before it was sampled.
+    /// The oldest sampled high watermark not yet reached, and the time at which it was requested.
     sample: Option<(i64, i64)>,
     pub(crate) caught_up_ms: Option<i64>,
-    /// The first last stable offset that was seen.
+    /// The first last stable offset seen. The initial build ends there.
     build_until: Option<i64>,
     pub(crate) is_built: bool,
     pub(crate) last_stable: i64,
 }
 
 impl Progress {
-    /// Notes that all of a share is folded. It was requested at `asked_ms`.
-    pub(crate) fn advance(&mut self, share: &Share, asked_ms: i64) {
+    /// Records that a share was applied completely.
+    pub(crate) fn advance(&mut self, share: &Share, requested_ms: i64) {
         let next = share.next.next;
         let end = match PlantedBug::CaughtUpByLastStable.is_planted() {
             true => share.last_stable,
             false => share.high_watermark,
         };
-        let samples = self.sample.into_iter().chain([(end, asked_ms)]);
+        let samples = self.sample.into_iter().chain([(end, requested_ms)]);
         let reached = samples.clone().filter(|(end, _)| next >= *end).map(|(_, ms)| ms);
         self.caught_up_ms = self.caught_up_ms.max(reached.max());
         self.sample = samples.clone().find(|(end, _)| next < *end);

@@ -1,4 +1,5 @@
-//! The source's side of a pull: which records a view partition gets next, and whether some are lost. It keeps no state.
+//! The source leader's side of a view's fetch: selects a view partition's next changes and detects lost records. It is
+//! stateless.
 
 use std::ops::Range;
 
@@ -13,15 +14,15 @@ use crate::{Change, Position, Target};
 pub struct Share {
     /// The source partition.
     pub partition: i32,
-    /// The position that was asked for.
+    /// The requested position.
     pub from: Position,
-    /// Where to continue.
+    /// The position for the next request.
     pub next: Position,
     /// The source's last stable offset.
     pub last_stable: i64,
     /// The source's high watermark.
     pub high_watermark: i64,
-    /// Whether some offsets of the range have no record any more.
+    /// Whether records have been removed from the range.
     pub has_gaps: bool,
     /// Why the source cannot be read from `from`. Then `next` is the nearest position that can be read.
     pub loss: Option<Loss>,
@@ -30,7 +31,7 @@ pub struct Share {
     pub(crate) changes: Bytes,
 }
 
-/// Why a source partition does not continue at a position.
+/// Why reading cannot resume at a position in a source partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Loss {
     /// Records were deleted before the view had read them.
@@ -44,9 +45,7 @@ pub enum Loss {
 pub struct SourceBounds {
     /// The log start offset.
     pub start: i64,
-    /// The last stable offset.
     pub last_stable: i64,
-    /// The high watermark.
     pub high_watermark: i64,
     /// The log end offset.
     pub end: i64,
@@ -57,16 +56,15 @@ pub struct SourceBounds {
 /// The changes of one source batch, for all view partitions. Markers and aborted batches have none.
 #[derive(Debug)]
 pub struct MappedBatch {
-    /// Its first offset.
     base_offset: i64,
-    /// The position after it.
+    /// The offset after the batch's last record.
     next_offset: i64,
     /// The source's leader epoch.
     pub(crate) epoch: i32,
-    /// Whether compaction has removed some of its records.
+    /// Whether compaction has removed records from the batch.
     has_gaps: bool,
     encoded: Vec<u8>,
-    /// In offset order.
+    /// The location of each change in `encoded`, in offset order.
     entries: Vec<Entry>,
 }
 
@@ -90,7 +88,7 @@ pub struct ShareBuilder {
 }
 
 impl SourceBounds {
-    /// Why the log does not continue at `from`, and the nearest offset at which it does.
+    /// If reading cannot resume at `from`, returns the reason and the nearest offset at which it can.
     pub fn loss(&self, from: Position) -> Option<(Loss, i64)> {
         let common_end = match from.epoch >= 0 && from.next > self.start {
             true => self.epoch_end.unwrap_or(self.start),
@@ -118,7 +116,7 @@ impl SourceBounds {
 }
 
 impl MappedBatch {
-    /// A batch of these offsets, without changes yet.
+    /// Creates an empty batch for this offset range.
     pub fn new(offsets: Range<i64>, epoch: i32, has_gaps: bool) -> Self {
         MappedBatch {
             base_offset: offsets.start,
@@ -130,7 +128,7 @@ impl MappedBatch {
         }
     }
 
-    /// Makes room for changes of about this size.
+    /// Reserves buffer capacity for encoded changes.
     pub fn reserve(&mut self, bytes: usize) {
         self.encoded.reserve(bytes);
     }
@@ -203,7 +201,7 @@ impl ShareBuilder {
         }
     }
 
-    /// Notes that compaction has left no batch between [`wanted`](Self::wanted) and the last stable offset.
+    /// Completes the share if compaction has left no batch between [`wanted`](Self::wanted) and the last stable offset.
     pub fn skip_to_end(&mut self) {
         self.share.has_gaps = true;
         self.share.next = Position::at(self.limit);
@@ -214,7 +212,6 @@ impl ShareBuilder {
         self.changes.len()
     }
 
-    /// The share.
     pub fn finish(self) -> Share {
         Share {
             changes: self.changes.into(),

@@ -20,8 +20,9 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
-    /// The key's new stamp if a record with this one replaces a row with `current`.
-    pub(crate) fn replacing(self, current: Option<Stamp>) -> Option<Stamp> {
+    /// Returns the key's new stamp if a record stamped `self` supersedes the `current` row, and `None` if the record is
+    /// stale.
+    pub(crate) fn supersede(self, current: Option<Stamp>) -> Option<Stamp> {
         let Some(current) = current.filter(|_| !PlantedBug::ArrivalOrderWins.is_planted()) else {
             return Some(self);
         };

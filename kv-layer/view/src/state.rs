@@ -1,4 +1,5 @@
-//! What a replica knows about its view partition beyond the rows. It is rebuilt from the committed log, like the table.
+//! A replica's in-memory state for a view partition, apart from the rows. Like the table, it is rebuilt from the
+//! committed log.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -9,7 +10,7 @@ use crate::stamp::Stamp;
 use crate::tally::Tally;
 use crate::{CHECKPOINT_KEY, Checkpoint, FormatError};
 
-/// The header that has a row's stamp, a group's tally, or the checkpoint.
+/// The record header that holds a row's ordering stamp, a group's aggregate state, or the checkpoint.
 pub const STATE_HEADER: &str = "weir.view";
 
 /// Stamps and tallies are split into this many maps, so that growing one takes little time and memory.
@@ -18,7 +19,6 @@ const SHARDS: usize = 64;
 /// A record of a view's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ViewRecord<'a> {
-    /// Its key.
     pub key: &'a [u8],
     /// The row, or `None` for a tombstone.
     pub value: Option<&'a [u8]>,
@@ -26,15 +26,15 @@ pub struct ViewRecord<'a> {
     pub header: Option<&'a [u8]>,
 }
 
-/// The stamps or tallies of one view partition, and its last checkpoint.
+/// A view partition's last checkpoint, and its per-key state: ordering stamps, or running aggregates (tallies).
 #[derive(Debug)]
 pub struct State {
     is_aggregate: bool,
     /// Keeps producers from choosing keys whose hashes collide.
     seed: u64,
-    /// By the hash of the key. Deleted keys have one too, so that an older record cannot recreate the row.
+    /// Indexed by key hash. Deleted keys keep their stamp, so that an older record cannot recreate the row.
     stamps: Vec<HashMap<u128, Slot, RandomState>>,
-    /// By the hash of the key. They stay encoded, which is smaller.
+    /// Indexed by key hash. Stored encoded to save memory.
     tallies: Vec<HashMap<u128, Box<[u8]>, RandomState>>,
     /// The keys of `tallies` by the end of their window.
     windows: BTreeSet<(i64, Box<[u8]>)>,
@@ -177,7 +177,8 @@ fn decode(tally: &[u8]) -> Tally {
     serde_json::from_slice(tally).expect("it was decoded before it was stored")
 }
 
-/// The first shard gets twice the keys of the last. Equal shards would all double within one batch, far beyond the memory limit.
+/// Skewed so that the first shard gets twice the keys of the last. Equal shards would all resize in the same batch, far
+/// exceeding the memory limit.
 fn shard(hash: u128) -> usize {
     let uniform = f64::from(hash as u32) / (f64::from(u32::MAX) + 1.0);
     (uniform * (2.0 + uniform) / 3.0 * SHARDS as f64) as usize

@@ -24,7 +24,7 @@ pub(crate) struct Event<'a> {
     pub(crate) group: &'a [u8],
 }
 
-/// A number of a source record.
+/// A numeric field value from a source record.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 enum Amount {
     #[serde(rename = "i")]
@@ -33,7 +33,7 @@ enum Amount {
     Float(f64),
 }
 
-/// Everything that was added to a group.
+/// The running aggregates of one group.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Tally {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,11 +45,11 @@ pub(crate) struct Tally {
 /// The state of one measure. Fewer than 2^63 integers of 64 bits cannot overflow the sum.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Accumulator {
-    /// Records that had the field.
+    /// The number of records that had the field.
     n: u64,
     #[serde(default, skip_serializing_if = "is_zero")]
     integers: i128,
-    /// The sum of the other numbers, and its Neumaier compensation.
+    /// The sum of the non-integers, and its Neumaier compensation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     floats: Option<(f64, f64)>,
     /// The minimum or maximum.
@@ -67,7 +67,7 @@ fn finite(number: f64) -> f64 {
 }
 
 impl<'a> Event<'a> {
-    /// Appends an event up to its group.
+    /// Appends an event without its `group`, which the caller appends next.
     pub(crate) fn encode(window_end_ms: Option<i64>, amounts: impl Iterator<Item = Option<Number>>, out: &mut Vec<u8>) {
         out.put_u8(window_end_ms.is_some().into());
         out.put_i64(window_end_ms.unwrap_or_default());

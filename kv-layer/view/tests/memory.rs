@@ -7,15 +7,15 @@ use weir_view::{State, ViewRecord};
 
 const KEYS: usize = 20_000;
 
-struct Counting;
+struct CountingAllocator;
 
 thread_local!(static HEAP: Cell<isize> = const { Cell::new(0) });
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 // SAFETY: both methods pass their arguments to the system's allocator, and the counter does not allocate.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         HEAP.set(HEAP.get() + layout.size() as isize);
         // SAFETY: the caller's contract is the same.
@@ -29,7 +29,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// Adds rows with this header, and deletes them again.
+/// Adds and then deletes rows with this header, comparing reported and allocated memory.
 fn check(is_aggregate: bool, header: &[u8]) {
     let mut state = State::new(is_aggregate, 7);
     let (empty, mut previous) = (HEAP.get(), usize::MAX);
@@ -61,17 +61,17 @@ fn check(is_aggregate: bool, header: &[u8]) {
 }
 
 #[test]
-fn latest_values() {
+fn reports_memory_of_latest_value_view() {
     check(false, &[0; 12]);
 }
 
 #[test]
-fn sums() {
+fn reports_memory_of_aggregate_view() {
     check(true, br#"{"count":1,"measures":[{"n":1,"integers":450}]}"#);
 }
 
 #[test]
-fn windows_with_several_measures() {
+fn reports_memory_of_windowed_view() {
     let measures = [r#"{"n":1,"floats":[4.5,0.0]}"#; 5].join(",");
     check(
         true,

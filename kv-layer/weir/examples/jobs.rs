@@ -1,15 +1,15 @@
-//! A queue of jobs, without any server: `cargo run -p weir --example jobs`; at a broker: `… --example jobs localhost:9092`.
+//! A job queue. Run it embedded with `cargo run -p weir --example jobs`, or against a broker with
+//! `… --example jobs localhost:9092`.
 //!
-//! A worker takes the job that is due first, and has it for a minute. What he has done is written in the moment in which the job
-//! goes; a job that he has left is another's when the minute is over.
+//! A worker leases the earliest due job for a minute. Its result is written in the transaction that deletes the job. If
+//! the lease expires, another worker can take the job.
 
 use std::io::Write;
 
 use serde::{Deserialize, Serialize};
 use weir::{Collection, Weir};
 
-/// So long a worker has a job, in seconds.
-const MINUTE: u64 = 60;
+const LEASE_SECS: u64 = 60;
 
 #[derive(Collection, Serialize, Deserialize, Clone, Debug)]
 #[collection("jobs", index(due))]
@@ -17,7 +17,7 @@ struct Job {
     #[key]
     id: u32,
     to: String,
-    /// When somebody may take it, in seconds.
+    /// The time, in seconds, from which a worker may take the job.
     due: u64,
     #[serde(default)]
     tries: u32,
@@ -31,7 +31,7 @@ struct Letter {
     text: String,
 }
 
-/// Gives a worker the next job. Of several who ask at once each gets another one.
+/// Leases the next due job. Concurrent callers get different jobs.
 async fn take(db: &Weir, now: u64) -> weir::Result<Option<Job>> {
     db.transaction(async |tx| {
         let jobs = tx.collection::<Job>();
@@ -39,7 +39,7 @@ async fn take(db: &Weir, now: u64) -> weir::Result<Option<Job>> {
             return Ok(None);
         };
         let taken = jobs.update(next.id, |job| {
-            job.due = now + MINUTE;
+            job.due = now + LEASE_SECS;
             job.tries += 1;
         });
         taken.await.map(Some)
@@ -47,7 +47,7 @@ async fn take(db: &Weir, now: u64) -> weir::Result<Option<Job>> {
     .await
 }
 
-/// The job goes, and its letter is there, or neither. Whoever comes too late has done nothing.
+/// Atomically deletes the job and stores its letter. Returns false if another worker has taken the job over.
 async fn finish(db: &Weir, job: &Job) -> weir::Result<bool> {
     let text = format!("Dear {}, this is try {}.", job.to, job.tries);
     db.transaction(async |tx| {
@@ -75,7 +75,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     run(&db, &mut std::io::stdout()).await
 }
 
-/// What it prints is the same wherever the rows are.
+/// Prints the same output with an embedded or a remote database.
 pub(crate) async fn run(db: &Weir, out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
     let jobs = db.collection::<Job>();
     for (id, to) in (1..).zip(["ana", "bo", "cy", "di", "eva", "finn"]) {
@@ -84,11 +84,11 @@ pub(crate) async fn run(db: &Weir, out: &mut impl Write) -> Result<(), Box<dyn s
         jobs.insert(&job).await?;
     }
 
-    // One worker takes a job and is not heard of for a while.
+    // One worker takes a job and then stalls.
     let lost = take(db, 10).await?.ok_or("there are jobs")?;
     writeln!(out, "job {} is taken", lost.id)?;
 
-    // Three others do what is due.
+    // Three other workers process the remaining jobs.
     let work = |now| async move {
         let mut done = 0;
         while let Some(job) = take(db, now).await? {
@@ -104,8 +104,8 @@ pub(crate) async fn run(db: &Weir, out: &mut impl Write) -> Result<(), Box<dyn s
         jobs.all().count().await?
     )?;
 
-    // After its minute the first job is done by somebody else, and its worker comes too late.
-    writeln!(out, "{} is done later", work(10 + MINUTE).await?)?;
+    // After the lease expires, another worker completes the first job, and the stalled worker's result is rejected.
+    writeln!(out, "{} is done later", work(10 + LEASE_SECS).await?)?;
     writeln!(out, "the first worker counts: {}", finish(db, &lost).await?)?;
     for letter in db.collection::<Letter>().all().await? {
         writeln!(out, "{}: {}", letter.job, letter.text)?;

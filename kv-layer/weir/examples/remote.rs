@@ -1,5 +1,5 @@
-//! Gives a row of a broker's table another key, then tells what becomes of the table: `weir serve` in one terminal, and in another
-//! `cargo run -p weir --example remote localhost:9092`.
+//! Renames a key in a broker's table, then prints the table's changes. Run `weir serve` in one terminal, and
+//! `cargo run -p weir --example remote localhost:9092` in another.
 
 use std::io::Write;
 
@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     run(&db, usize::MAX, &mut std::io::stdout()).await
 }
 
-/// Tells so many changes.
+/// Returns after printing `changes` watch events.
 pub(crate) async fn run(db: &Weir, changes: usize, out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
     let users = db.collection::<User>();
     let ana = User {

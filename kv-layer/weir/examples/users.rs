@@ -1,6 +1,6 @@
-//! A table of users, without any server: `cargo run -p weir --example users`.
+//! A table of users in an embedded database: `cargo run -p weir --example users`.
 //!
-//! The rows go to a directory that is deleted at the end; name one to keep them: `… --example users ./data`.
+//! The data goes to a temporary directory. To keep it, pass a path: `… --example users ./data`.
 
 use std::io::Write;
 use std::path::Path;
@@ -36,7 +36,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     run(&db, &mut std::io::stdout()).await
 }
 
-/// What it prints is the same wherever the rows are.
+/// Prints the same output with an embedded or a remote database.
 pub(crate) async fn run(db: &Weir, out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
     let users = db.collection::<User>();
 
@@ -74,7 +74,7 @@ pub(crate) async fn run(db: &Weir, out: &mut impl Write) -> Result<(), Box<dyn s
 }
 
 #[tokio::test]
-async fn it_runs() {
+async fn example_leaves_expected_rows() {
     let dir = tempfile::tempdir().unwrap();
     let db = Weir::open(dir.path()).unwrap();
     run(&db, &mut Vec::new()).await.unwrap();

@@ -12,33 +12,31 @@ use crate::embedded;
 #[cfg(feature = "client")]
 use crate::remote;
 
-/// The rows of one topic.
+/// A handle to a table, either in this process or on a broker.
 #[derive(Clone, Debug)]
 pub(crate) enum Table {
-    /// In this process.
     #[cfg(feature = "embedded")]
     Embedded(embedded::Table),
-    /// At a broker.
     #[cfg(feature = "client")]
     Remote(remote::Table),
 }
 
 /// Dispatches to a value's backend. With `=> in NAME` the result is wrapped in the same variant of `NAME`.
 macro_rules! backend {
-    ($of:ident, $value:expr, $backend:ident => $answer:expr) => {
+    ($of:ident, $value:expr, $backend:ident => $result:expr) => {
         match $value {
             #[cfg(feature = "embedded")]
-            $of::Embedded($backend) => $answer,
+            $of::Embedded($backend) => $result,
             #[cfg(feature = "client")]
-            $of::Remote($backend) => $answer,
+            $of::Remote($backend) => $result,
         }
     };
-    ($value:expr, $backend:ident => in $into:ident $answer:expr) => {
+    ($value:expr, $backend:ident => in $into:ident $result:expr) => {
         match $value {
             #[cfg(feature = "embedded")]
-            Table::Embedded($backend) => $into::Embedded($answer),
+            Table::Embedded($backend) => $into::Embedded($result),
             #[cfg(feature = "client")]
-            Table::Remote($backend) => $into::Remote($answer),
+            Table::Remote($backend) => $into::Remote($result),
         }
     };
 }
@@ -48,22 +46,22 @@ impl Table {
         backend!(Table, self, table => table.name())
     }
 
-    /// The same for who only reads, and means this state of it.
-    pub(crate) fn reading(&self, reading: model::Reading) -> Table {
-        backend!(self, table => in Table table.clone().reading(reading))
+    /// Returns a handle for reads in this read mode.
+    pub(crate) fn with_read_mode(&self, reading: model::Reading) -> Table {
+        backend!(self, table => in Table table.clone().with_read_mode(reading))
     }
 
-    /// The place that a group of watchers has confirmed last.
-    pub(crate) async fn confirmed(&self, group: &str) -> Result<Option<WatchPlace>> {
-        backend!(Table, self, table => table.confirmed(group).await)
+    /// The last position that a watcher group committed.
+    pub(crate) async fn committed_position(&self, group: &str) -> Result<Option<WatchPlace>> {
+        backend!(Table, self, table => table.committed_position(group).await)
     }
 
-    /// Has a place remembered for a group of watchers.
-    pub(crate) async fn confirm(&self, group: &str, place: &WatchPlace) -> Result<()> {
-        backend!(Table, self, table => table.confirm(group, place).await)
+    /// Commits a watcher group's position.
+    pub(crate) async fn commit_position(&self, group: &str, position: &WatchPlace) -> Result<()> {
+        backend!(Table, self, table => table.commit_position(group, position).await)
     }
 
-    pub(crate) async fn has(&self, key: &[u8]) -> Result<bool> {
+    pub(crate) async fn contains(&self, key: &[u8]) -> Result<bool> {
         backend!(Table, self, table => table.has(key).await)
     }
 
@@ -71,7 +69,7 @@ impl Table {
         backend!(Table, self, table => table.get(key).await)
     }
 
-    /// The rows of several keys, in their order.
+    /// Returns the rows in the order of `keys`.
     pub(crate) async fn get_many<K: AsRef<[u8]>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -79,7 +77,7 @@ impl Table {
         backend!(Table, self, table => table.get_many(keys).await)
     }
 
-    /// A row with the time of its writing.
+    /// Returns a row with its write timestamp.
     pub(crate) async fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
         backend!(Table, self, table => table.entry(key).await)
     }
@@ -92,23 +90,23 @@ impl Table {
         backend!(Table, self, table => table.put_until(key, value, only_if, end).await)
     }
 
-    /// Writes many rows, each for itself.
+    /// Writes the rows independently, not atomically.
     pub(crate) async fn put_many(&self, rows: impl IntoIterator<Item = (Bytes, Bytes)>) -> Result<Vec<Revision>> {
         backend!(Table, self, table => table.put_many(rows).await)
     }
 
-    /// Changes a row that there is, and keeps its end. `change` runs again if somebody else writes it meanwhile.
+    /// Updates an existing row and keeps its expiry. `change` runs again after a concurrent write.
     pub(crate) async fn update(&self, key: &[u8], change: impl FnMut(&KvRow) -> Result<Bytes>) -> Result<KvRow> {
         backend!(Table, self, table => table.update(key, change).await)
     }
 
-    /// Writes a row that is still at this revision, and keeps its end.
+    /// Compare-and-set on the revision. Keeps the row's expiry.
     pub(crate) async fn replace(&self, key: &[u8], value: Bytes, revision: Revision) -> Result<Revision> {
         backend!(Table, self, table => table.replace(key, value, revision).await)
     }
 
-    /// Lets a row end, or never end; whether there is one.
-    pub(crate) async fn set_end(&self, key: &[u8], end: End) -> Result<bool> {
+    /// Sets or clears a row's expiry. Returns whether the row exists.
+    pub(crate) async fn set_expiry(&self, key: &[u8], end: End) -> Result<bool> {
         backend!(Table, self, table => table.set_end(key, end).await)
     }
 
@@ -116,12 +114,12 @@ impl Table {
         backend!(Table, self, table => table.increment(key, by).await)
     }
 
-    /// Deletes a row; whether there was one.
+    /// Returns whether the row existed.
     pub(crate) async fn delete(&self, key: &[u8], only_if: Precondition) -> Result<bool> {
         backend!(Table, self, table => table.delete(key, only_if).await)
     }
 
-    /// Does all that is said of several topics of one database, each named once, or nothing where something does not hold.
+    /// Commits atomically across tables of one database. Each table may appear only once.
     pub(crate) async fn commit_all(commits: Vec<(Table, Commit)>) -> Result<()> {
         #[cfg(feature = "embedded")]
         let mut embedded = Vec::new();
@@ -135,7 +133,7 @@ impl Table {
                 Table::Remote(table) => remote.push((table, commit)),
             }
         }
-        // All are of one side.
+        // All tables have the same backend, so at most one list is non-empty.
         #[cfg(feature = "embedded")]
         if !embedded.is_empty() {
             let keep: Vec<_> = embedded.iter().map(|(table, _)| table.clone()).collect();
@@ -154,73 +152,75 @@ impl Table {
         Ok(backend!(self, table => in Rows table.scan().await?))
     }
 
-    /// The rows whose keys begin with `prefix`, in their order.
-    pub(crate) async fn walk(&self, prefix: &[u8]) -> Result<Rows> {
-        Ok(backend!(self, table => in Rows table.walk(prefix).await?))
+    /// The rows whose keys start with `prefix`, in key order.
+    pub(crate) async fn scan_prefix(&self, prefix: &[u8]) -> Result<Rows> {
+        Ok(backend!(self, table => in Rows table.scan_prefix(prefix).await?))
     }
 
-    /// What a search finds. Without an order, and a place to begin behind, it comes in no particular one.
+    /// Runs a query. Without a sort order or cursor, the order of the rows is unspecified.
     pub(crate) async fn find<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
         backend!(Table, self, table => table.rows(find, shape).await)
     }
 
-    /// The same in its order, by the keys if there is none, with the place where the next rows begin.
+    /// Returns one page of a query and the next cursor. Without a sort order, rows are sorted by key.
     pub(crate) async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
         backend!(Table, self, table => table.page(find, shape).await)
     }
 
-    /// The same with what the search has surely seen.
-    pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
+    /// Like `page`, and also returns the offsets up to which the query is guaranteed to have read.
+    pub(crate) async fn page_with_snapshot<S: Shape>(
+        &self,
+        find: &Find,
+        shape: S,
+    ) -> Result<(Page<S::Row>, QuerySnapshot)> {
         backend!(Table, self, table => table.page_seen(find, shape).await)
     }
 
-    /// How many rows a search finds.
     pub(crate) async fn count<S: Shape>(&self, find: &Find, shape: S) -> Result<u64> {
         backend!(Table, self, table => table.count(find, shape).await)
     }
 
-    /// The groups of the rows that a search finds, as JSON.
-    pub(crate) async fn summary(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
+    /// Aggregates the matching rows, and returns the groups as JSON.
+    pub(crate) async fn aggregate(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
         backend!(Table, self, table => table.summary(find, shape, summary).await)
     }
 
-    /// So many of the rows that a search finds, by chance.
-    pub(crate) async fn sample(&self, find: &Find, shape: AsStored, wanted: usize) -> Result<Vec<KvRow>> {
-        backend!(Table, self, table => table.sample(find, shape, wanted).await)
+    /// Returns a random sample of the matching rows.
+    pub(crate) async fn sample(&self, find: &Find, shape: AsStored, size: usize) -> Result<Vec<KvRow>> {
+        backend!(Table, self, table => table.sample(find, shape, size).await)
     }
 
-    /// How a search runs.
+    /// Returns the query plan.
     pub(crate) async fn explain(&self, find: &Find) -> Result<String> {
         backend!(Table, self, table => table.explain(find, find.has_order()).await)
     }
 
-    /// The rows that meet the condition as they come, whatever order and limit say.
+    /// Streams the matching rows, ignoring the query's order and limit.
     pub(crate) async fn matches<'m, S: Shape>(&self, find: &Find, matcher: &'m Matcher<S>) -> Result<Matches<'m, S>> {
         Ok(backend!(self, table => in Matches table.matches(find, matcher).await?))
     }
 
-    /// Gives the topic other settings.
+    /// Changes the topic's settings.
     pub(crate) async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
         backend!(Table, self, table => table.alter(settings).await)
     }
 
-    /// The indexes that the topic has.
     pub(crate) async fn indexes(&self) -> Result<Vec<Index>> {
         backend!(Table, self, table => table.known_indexes().await)
     }
 
-    /// Takes an index away; whether the topic had it.
+    /// Returns whether the index existed.
     pub(crate) async fn drop_index(&self, index: &Index) -> Result<bool> {
         backend!(Table, self, table => table.drop_index(index).await)
     }
 
-    /// Watches the rows whose keys begin with `prefix`. Those that `only` does not find may be told as deleted, or not at all.
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], only: Option<&Find>) -> Result<Watch> {
-        Ok(backend!(self, table => in Watch table.watch(from, prefix, only).await?))
+    /// Watches keys that start with `prefix`. Rows that do not match `filter` may be reported as deleted, or omitted.
+    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], filter: Option<&Find>) -> Result<Watch> {
+        Ok(backend!(self, table => in Watch table.watch(from, prefix, filter).await?))
     }
 }
 
-/// Rows that are read one after the other.
+/// An iterator over scanned rows.
 pub(crate) enum Rows {
     #[cfg(feature = "embedded")]
     Embedded(embedded::Rows),
@@ -236,7 +236,7 @@ impl Iterator for Rows {
     }
 }
 
-/// Rows that meet a condition.
+/// A stream of the rows that match a condition.
 pub(crate) enum Matches<'m, S> {
     #[cfg(feature = "embedded")]
     Embedded(tables::Matches<&'m Matcher<S>>),
@@ -249,13 +249,13 @@ impl<S: Shape> Matches<'_, S> {
         backend!(Matches, self, matches => matches.next().await)
     }
 
-    /// Why a row was left out that does not have its shape, if one was.
-    pub(crate) fn into_left_out(self) -> Option<model::Error> {
+    /// The decoding error of a skipped row, if any row was skipped.
+    pub(crate) fn into_decode_error(self) -> Option<model::Error> {
         backend!(Matches, self, matches => matches.into_left_out())
     }
 }
 
-/// What becomes of rows.
+/// A stream of a table's changes.
 pub(crate) enum Watch {
     #[cfg(feature = "embedded")]
     Embedded(embedded::Watch),
@@ -264,18 +264,18 @@ pub(crate) enum Watch {
 }
 
 impl Watch {
-    /// Waits for the next change, or for a broker's word that there is none, which renews the place.
+    /// Waits for the next change. Returns `None` for a broker's heartbeat, which only refreshes the position.
     pub(crate) async fn next(&mut self) -> Result<Option<Change>> {
         match self {
             #[cfg(feature = "embedded")]
             Watch::Embedded(watch) => watch.next().await.map(Some),
             #[cfg(feature = "client")]
-            Watch::Remote(watch) => watch.told().await,
+            Watch::Remote(watch) => watch.next_event().await,
         }
     }
 
-    /// The place behind the last change.
-    pub(crate) fn place(&self) -> WatchPlace {
-        backend!(Watch, self, watch => watch.place())
+    /// The position after the last change.
+    pub(crate) fn position(&self) -> WatchPlace {
+        backend!(Watch, self, watch => watch.position())
     }
 }

@@ -1,4 +1,4 @@
-//! Work that goes on while the program does other things, on a thread of its own: there need not be an executor.
+//! Runs a future on a dedicated thread, so that background work needs no executor.
 
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
@@ -9,11 +9,12 @@ use std::thread::{self, Builder, JoinHandle, Thread};
 
 use model::{Error, Result};
 
-/// It ends at its next pause when this is dropped, and the drop waits for that: so it keeps no database open.
+/// Dropping this cancels the task at its next await point and joins the thread, so the task cannot keep the database
+/// open.
 #[derive(Debug)]
 pub(crate) struct Background {
     thread: Option<JoinHandle<()>>,
-    is_unwanted: Arc<AtomicBool>,
+    is_cancelled: Arc<AtomicBool>,
 }
 
 struct Unpark(Thread);
@@ -26,13 +27,13 @@ impl Wake for Unpark {
 
 impl Background {
     pub(crate) fn start(name: &str, work: impl Future<Output = ()> + Send + 'static) -> Result<Self> {
-        let is_unwanted = Arc::new(AtomicBool::new(false));
-        let told = is_unwanted.clone();
+        let is_cancelled = Arc::new(AtomicBool::new(false));
+        let cancelled = is_cancelled.clone();
         let run = move || {
             let (waker, mut work) = (Waker::from(Arc::new(Unpark(thread::current()))), pin!(work));
-            while !told.load(SeqCst) && work.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-                // The work may have parked, too, and so taken the wake-up that came with the end.
-                if !told.load(SeqCst) {
+            while !cancelled.load(SeqCst) && work.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+                // The task may itself have parked the thread, and so consumed the cancellation's wake-up.
+                if !cancelled.load(SeqCst) {
                     thread::park();
                 }
             }
@@ -41,19 +42,19 @@ impl Background {
         let thread = thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         Ok(Background {
             thread: Some(thread),
-            is_unwanted,
+            is_cancelled,
         })
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 }
 
 impl Drop for Background {
     fn drop(&mut self) {
-        self.is_unwanted.store(true, SeqCst);
-        // The thread itself can come here, by waking a task that nobody else holds.
+        self.is_cancelled.store(true, SeqCst);
+        // Do not join the current thread: it can run this drop by waking a task to which it holds the last reference.
         if let Some(thread) = self
             .thread
             .take_if(|thread| thread.thread().id() != thread::current().id())

@@ -1,4 +1,4 @@
-//! Watching: what becomes of the rows of a table.
+//! Watches on key-value tables.
 
 use std::str::FromStr;
 
@@ -47,15 +47,15 @@ impl Resume for Revision {
 pub struct KvChanges {
     table: Table,
     pub(crate) from: From,
-    /// Other rows than it finds need not be told as they are.
-    pub(crate) only: Option<Find>,
+    /// Lets the backend omit rows that do not match, or report them as deleted.
+    pub(crate) filter: Option<Find>,
     prefix: Bytes,
     key: Option<Bytes>,
     watch: Option<Watch>,
     has_failed: bool,
-    /// The name under which its place is remembered.
+    /// The group under which the position is committed.
     pub(crate) group: Option<String>,
-    /// Changes that were given since the last confirmation.
+    /// The number of changes delivered since the last `confirm`.
     pub(crate) unconfirmed: u64,
 }
 
@@ -64,7 +64,7 @@ impl KvChanges {
         KvChanges {
             table: table.clone(),
             from: From::Now,
-            only: None,
+            filter: None,
             prefix: Bytes::new(),
             key: None,
             watch: None,
@@ -76,8 +76,8 @@ impl KvChanges {
 
     /// Resumes after a cursor or a revision. If compaction may have removed deletions since then, the first change is
     /// [`KvChange::Restart`], followed by all current rows.
-    pub fn from(mut self, place: impl Resume) -> Self {
-        self.from = place.place();
+    pub fn from(mut self, position: impl Resume) -> Self {
+        self.from = position.place();
         self
     }
 
@@ -112,19 +112,20 @@ impl KvChanges {
         if self.has_failed {
             return None;
         }
-        let change = self.wait().await;
+        let change = self.next_change().await;
         self.has_failed = change.is_err();
         Some(change)
     }
 
-    async fn wait(&mut self) -> Result<KvChange> {
+    async fn next_change(&mut self) -> Result<KvChange> {
         self.begin().await?;
         let watch = self.watch.as_mut().expect("it was begun");
         loop {
             let Some(change) = watch.next().await? else {
                 if let Some(group) = self.group.as_ref().filter(|_| self.unconfirmed == 0) {
-                    // So a group on a quiet table does not grow old. Where that fails the place before stays.
-                    let _ = self.table.confirm(group, &watch.place()).await;
+                    // Commit on heartbeats, so that the group's position on an idle table does not go stale. On failure
+                    // the previous position remains.
+                    let _ = self.table.commit_position(group, &watch.position()).await;
                 }
                 continue;
             };
@@ -153,13 +154,13 @@ impl KvChanges {
         if let Some(group) = &self.group {
             model::check_group(group)?;
             if matches!(from, From::Now | From::Current) {
-                from = self.table.confirmed(group).await?.map_or(from, From::Place);
+                from = self.table.committed_position(group).await?.map_or(from, From::Place);
             }
         }
-        let watch = self.table.watch(&from, &self.prefix, self.only.as_ref()).await?;
+        let watch = self.table.watch(&from, &self.prefix, self.filter.as_ref()).await?;
         if let (Some(group), From::Now) = (&self.group, from) {
-            // Else who ends before he has confirmed anything would begin later the next time.
-            self.table.confirm(group, &watch.place()).await?;
+            // Otherwise a watcher that exits before its first `confirm` would miss changes when it restarts.
+            self.table.commit_position(group, &watch.position()).await?;
         }
         Ok(watch)
     }
@@ -171,8 +172,8 @@ impl KvChanges {
                 "confirm() needs a group: call group(name) on the watch first",
             ));
         };
-        if let Some(place) = self.watch.as_ref().map(Watch::place) {
-            self.table.confirm(group, &place).await?;
+        if let Some(position) = self.watch.as_ref().map(Watch::position) {
+            self.table.commit_position(group, &position).await?;
         }
         self.unconfirmed = 0;
         Ok(())
@@ -180,6 +181,6 @@ impl KvChanges {
 
     /// Returns the position after the last change, or `None` if the watch has not started.
     pub fn cursor(&self) -> Option<WatchCursor> {
-        self.watch.as_ref().map(|watch| WatchCursor(watch.place()))
+        self.watch.as_ref().map(|watch| WatchCursor(watch.position()))
     }
 }

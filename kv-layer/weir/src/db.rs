@@ -1,4 +1,4 @@
-//! A database, in this process or at a broker.
+//! The database handle, embedded or remote.
 
 #[cfg(feature = "embedded")]
 use std::path::Path;

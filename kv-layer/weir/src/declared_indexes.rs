@@ -8,9 +8,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub(crate) struct DeclaredIndexes<T>(Mutex<HashMap<(String, String), Arc<T>>>);
 
 impl<T: Default> DeclaredIndexes<T> {
-    /// The same for all who ask for these.
-    pub(crate) fn of(&self, topic: &str, indexes: &str) -> Arc<T> {
-        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        given.entry((topic.to_owned(), indexes.to_owned())).or_default().clone()
+    /// Returns the record shared by all handles with this topic and index list.
+    pub(crate) fn entry(&self, topic: &str, indexes: &str) -> Arc<T> {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries
+            .entry((topic.to_owned(), indexes.to_owned()))
+            .or_default()
+            .clone()
     }
 }

@@ -1,4 +1,4 @@
-//! A table of bytes by their keys.
+//! [`Kv`], a key-value table of byte strings.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ impl Kv {
 
     /// Returns whether the key exists.
     pub async fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.table.has(key.as_ref()).await
+        self.table.contains(key.as_ref()).await
     }
 
     /// Returns the values of these keys, in the same order.
@@ -82,12 +82,12 @@ impl Kv {
 
     /// Makes a row expire after `ttl`. Returns whether the row exists.
     pub async fn expire(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<bool> {
-        self.table.set_end(key.as_ref(), End::After(ttl)).await
+        self.table.set_expiry(key.as_ref(), End::After(ttl)).await
     }
 
     /// Removes a row's TTL. Returns whether the row exists.
     pub async fn persist(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.table.set_end(key.as_ref(), End::Never).await
+        self.table.set_expiry(key.as_ref(), End::Never).await
     }
 
     /// Inserts a row. Fails with [`Error::Exists`] if the key exists.
@@ -175,7 +175,7 @@ impl Kv {
     /// Iterates in key order over the rows whose keys start with `prefix`, which may be empty. The first call waits while a sorted index of
     /// the keys is built, which then takes about 50 bytes of memory per key.
     pub async fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Scan> {
-        Ok(Scan(self.table.walk(prefix.as_ref()).await?))
+        Ok(Scan(self.table.scan_prefix(prefix.as_ref()).await?))
     }
 
     /// Returns a watch, which starts at [`KvChanges::begin`] or the first `next`. A lagging watch may miss overwritten values, but never

@@ -32,7 +32,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-/// The manual's programs.
+/// Compiles the manual's examples as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/tables/rust.md")]
 struct Manual;

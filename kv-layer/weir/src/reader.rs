@@ -1,4 +1,4 @@
-//! Tables for who only reads, and means another state than the newest: that of the nearest replica, or one of the past.
+//! Read-only views for follower reads and point-in-time reads.
 
 use bytes::Bytes;
 use model::{AsOf, Entry, KvRow, Reading, Result};
@@ -71,12 +71,12 @@ impl<T: Row> Reader<T> {
 impl Kv {
     /// Returns a view for follower reads. See [`Collection::follower`].
     pub fn follower(&self) -> KvReader {
-        KvReader(Kv::new(self.table().reading(Reading::Follower)))
+        KvReader(Kv::new(self.table().with_read_mode(Reading::Follower)))
     }
 
     /// Returns a view for point-in-time reads. See [`Collection::as_of`].
     pub fn as_of(&self, moment: impl Into<AsOf>) -> KvReader {
-        KvReader(Kv::new(self.table().reading(Reading::AsOf(moment.into()))))
+        KvReader(Kv::new(self.table().with_read_mode(Reading::AsOf(moment.into()))))
     }
 }
 

@@ -14,14 +14,14 @@ pub(super) enum Accumulator {
     Max(Value),
 }
 
-/// Whole numbers are added apart from the others, and so stay exact: 2^63 of them fit.
+/// A running sum. Integers are added separately from floats so that they stay exact; 2^63 of them cannot overflow.
 #[derive(Debug, Default)]
 pub(super) struct Total {
-    whole: i128,
-    others: f64,
-    /// What rounding has taken from `others`.
-    lost: f64,
-    has_others: bool,
+    integers: i128,
+    floats: f64,
+    /// Accumulated rounding error of `floats` (compensated summation).
+    compensation: f64,
+    has_floats: bool,
     count: u64,
 }
 
@@ -45,13 +45,13 @@ impl Accumulator {
     /// `value` must be a scalar.
     #[inline]
     pub(super) fn add(&mut self, value: &Found<'_>) {
-        let order = |kept: &Value| value.order(&kept.into());
+        let order = |current: &Value| value.order(&current.into());
         let owned = || Value::scalar(value.clone()).unwrap_or(Value::Null);
         match (self, value) {
             (_, Found::Null) => {}
             (Accumulator::Sum(total) | Accumulator::Avg(total), Found::Number(number)) => total.add(*number),
-            (Accumulator::Min(least), _) if *least == Value::Null || order(least).is_lt() => *least = owned(),
-            (Accumulator::Max(greatest), _) if order(greatest).is_gt() => *greatest = owned(),
+            (Accumulator::Min(min), _) if *min == Value::Null || order(min).is_lt() => *min = owned(),
+            (Accumulator::Max(max), _) if order(max).is_gt() => *max = owned(),
             _ => {}
         }
     }
@@ -59,22 +59,24 @@ impl Accumulator {
     pub(super) fn partial(&self) -> Partial {
         match self {
             Accumulator::Sum(total) | Accumulator::Avg(total) => {
-                let others = total.has_others.then(|| (total.others.to_bits(), total.lost.to_bits()));
-                Partial::Total(total.whole, others, total.count)
+                let floats = total
+                    .has_floats
+                    .then(|| (total.floats.to_bits(), total.compensation.to_bits()));
+                Partial::Total(total.integers, floats, total.count)
             }
             Accumulator::Min(value) | Accumulator::Max(value) => Partial::Extreme(value.into()),
         }
     }
 
-    /// Adds the state of the same function over other rows. Returns `None` if it is that of another function.
+    /// Merges a partial result computed over other rows. Returns `None` if it belongs to a different function.
     pub(super) fn merge(&mut self, partial: &Partial) -> Option<()> {
         match (&mut *self, partial) {
-            (Accumulator::Sum(total) | Accumulator::Avg(total), Partial::Total(whole, others, count)) => {
-                total.whole = total.whole.checked_add(*whole)?;
+            (Accumulator::Sum(total) | Accumulator::Avg(total), Partial::Total(integers, floats, count)) => {
+                total.integers = total.integers.checked_add(*integers)?;
                 total.count = total.count.checked_add(*count)?;
-                if let Some((others, lost)) = others {
-                    total.add_float(f64::from_bits(*others));
-                    total.lost += f64::from_bits(*lost);
+                if let Some((floats, compensation)) = floats {
+                    total.add_float(f64::from_bits(*floats));
+                    total.compensation += f64::from_bits(*compensation);
                 }
             }
             (Accumulator::Min(_) | Accumulator::Max(_), Partial::Extreme(value)) => {
@@ -85,7 +87,7 @@ impl Accumulator {
         Some(())
     }
 
-    /// Bytes of the text that it keeps.
+    /// Length in bytes of the retained string, for memory accounting.
     pub(super) fn text_len(&self) -> usize {
         match self {
             Accumulator::Sum(_) | Accumulator::Avg(_) => 0,
@@ -96,10 +98,10 @@ impl Accumulator {
     pub(super) fn json(&self) -> Result<String> {
         let rounded = match self {
             Accumulator::Min(value) | Accumulator::Max(value) => return Ok(json(value)),
-            Accumulator::Sum(total) if !total.has_others => return Ok(total.whole.to_string()),
+            Accumulator::Sum(total) if !total.has_floats => return Ok(total.integers.to_string()),
             Accumulator::Avg(total) if total.count == 0 => return Ok(json(&Value::Null)),
-            Accumulator::Sum(total) => total.rounded(),
-            Accumulator::Avg(total) => total.rounded() / total.count as f64,
+            Accumulator::Sum(total) => total.to_f64(),
+            Accumulator::Avg(total) => total.to_f64() / total.count as f64,
         };
         match rounded.is_finite() {
             true => Ok(serde_json::Value::from(rounded).to_string()),
@@ -113,23 +115,23 @@ impl Accumulator {
 impl Total {
     fn add(&mut self, number: Number) {
         self.count += 1;
-        if let Some(whole) = number.as_integer() {
-            self.whole += whole;
+        if let Some(integer) = number.as_integer() {
+            self.integers += integer;
             return;
         }
         self.add_float(number.as_f64());
     }
 
     fn add_float(&mut self, number: f64) {
-        let sum = self.others + number;
-        self.lost += match self.others.abs() >= number.abs() {
-            true => (self.others - sum) + number,
-            false => (number - sum) + self.others,
+        let sum = self.floats + number;
+        self.compensation += match self.floats.abs() >= number.abs() {
+            true => (self.floats - sum) + number,
+            false => (number - sum) + self.floats,
         };
-        (self.others, self.has_others) = (sum, true);
+        (self.floats, self.has_floats) = (sum, true);
     }
 
-    fn rounded(&self) -> f64 {
-        self.whole as f64 + self.others + self.lost
+    fn to_f64(&self) -> f64 {
+        self.integers as f64 + self.floats + self.compensation
     }
 }

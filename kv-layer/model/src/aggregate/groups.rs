@@ -9,18 +9,18 @@ use super::accumulator::{Accumulator, Partial};
 use super::{MAX_BYTES, Measure, Summary, json, text_len};
 use crate::{Column, Condition, Error, Filter, Found, KvRow, Result, Value};
 
-/// The most groups, and so the most distinct values.
+/// Also limits the number of distinct values.
 pub(super) const MAX_GROUPS: usize = 100_000;
 
-/// A summary in the making.
+/// The running state of an aggregation.
 #[derive(Debug)]
 pub struct Groups<'s> {
     summary: &'s Summary,
-    /// The group columns, then the measured ones, each with whether it must be a number.
+    /// The grouping columns, then the aggregated columns. The flag is set if the value must be a number.
     columns: Vec<(&'s Column, bool)>,
     /// Also extracts `columns`.
     filter: Filter,
-    /// Positions in `groups`, by [`encode`]d values.
+    /// Maps a group's [`encode`]d values to its index in `groups`.
     positions: HashMap<Box<[u8]>, usize, RandomState>,
     groups: Vec<Group>,
     /// The encoded values of the current row.
@@ -39,7 +39,7 @@ struct Group {
 type PartialGroup = (Vec<serde_json::Value>, u64, Vec<Partial>);
 
 impl<'s> Groups<'s> {
-    /// That of no rows.
+    /// Creates an empty aggregation.
     pub fn new(summary: &'s Summary) -> Self {
         Groups::filtered(summary, &Condition::All)
     }
@@ -65,7 +65,7 @@ impl<'s> Groups<'s> {
         groups
     }
 
-    /// Counts a row in.
+    /// Adds a row to its group.
     pub fn add(&mut self, row: &KvRow) -> Result<()> {
         match self.filter.picker().pick(&row.value) {
             Ok(mut found) => self.add_fields(&row.key, &mut found),
@@ -79,10 +79,10 @@ impl<'s> Groups<'s> {
     where
         's: 'r,
     {
-        let mut found = vec![Found::Null; self.filter.picker().fields()];
+        let mut found = vec![Found::Null; self.filter.picker().field_count()];
         for (key, value) in rows {
             found.iter_mut().for_each(|field| field.set(Found::Null));
-            let picked = self.filter.picker().pick_valid(value, &mut found);
+            let picked = self.filter.picker().extract_trusted(value, &mut found);
             picked.map_err(|error| error.in_row(key))?;
             self.add_fields(key, &mut found)?;
         }
@@ -94,7 +94,7 @@ impl<'s> Groups<'s> {
     where
         's: 'r,
     {
-        if !self.filter.holds_for(found) {
+        if !self.filter.matches_fields(found) {
             return Ok(());
         }
         let first = found.len() - self.columns.len();
@@ -195,7 +195,7 @@ impl<'s> Groups<'s> {
         Ok(())
     }
 
-    /// A JSON list of the groups in their order, each a list of what [`Summary::columns`] names.
+    /// Returns the sorted groups as a JSON array. Each group is an array of the values of [`Summary::columns`].
     pub fn into_json(mut self) -> Result<String> {
         self.groups.sort_unstable_by(|one, other| {
             let values = one.values.iter().zip(&other.values);
@@ -203,13 +203,13 @@ impl<'s> Groups<'s> {
             orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
         });
         let mut text = String::from("[");
-        for (place, group) in self.groups.iter().enumerate() {
+        for (index, group) in self.groups.iter().enumerate() {
             let mut columns: Vec<_> = group.values.iter().map(json).collect();
             columns.push(group.count.to_string());
             for accumulator in &group.accumulators {
                 columns.push(accumulator.json()?);
             }
-            text += &format!("{}[{}]", if place > 0 { "," } else { "" }, columns.join(","));
+            text += &format!("{}[{}]", if index > 0 { "," } else { "" }, columns.join(","));
         }
         Ok(text + "]")
     }

@@ -16,49 +16,49 @@ pub use sample::Sample;
 
 use crate::{Column, Value};
 
-/// The most bytes of what is kept of all groups, or of a sample.
+/// Memory limit for all groups of an aggregation, or for a sample.
 const MAX_BYTES: usize = 32 << 20;
 
-/// What is computed of a field.
+/// An aggregate function over a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measure {
-    /// The sum of its numbers: exact, if they are whole.
+    /// The sum, which is exact for integers.
     Sum,
-    /// Their mean.
+    /// The arithmetic mean.
     Avg,
-    /// The least value.
+    /// The minimum.
     Min,
-    /// The greatest value.
+    /// The maximum.
     Max,
 }
 
 impl Measure {
-    /// All, in the order in which answers have them.
+    /// All functions, in the order of their result columns.
     pub const ALL: [Measure; 4] = [Measure::Sum, Measure::Avg, Measure::Min, Measure::Max];
 
-    /// What it is asked for by.
+    /// The function's name in requests and result columns.
     pub fn word(self) -> &'static str {
         ["sum", "avg", "min", "max"][self as usize]
     }
 }
 
-/// What is wanted of the rows that a search finds.
+/// An aggregation over the rows that match a query.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Summary {
-    /// Rows that are equal in these are one group. Without any all rows are, also if there are none.
+    /// The `GROUP BY` columns. If empty, the result is a single group, even if no row matches.
     pub group: Vec<Column>,
     measured: [Vec<Column>; 4],
-    /// Rows that have something else than is needed at a field are left out instead of reported.
+    /// Skip rows in which a field has the wrong type, instead of failing.
     pub skip_invalid: bool,
 }
 
 impl Summary {
-    /// The fields of which this is computed.
+    /// The columns that this function aggregates.
     pub fn measured(&self, measure: Measure) -> &[Column] {
         &self.measured[measure as usize]
     }
 
-    /// The same, to be changed.
+    /// Mutable version of [`Summary::measured`].
     pub fn measured_mut(&mut self, measure: Measure) -> &mut Vec<Column> {
         &mut self.measured[measure as usize]
     }
@@ -68,7 +68,7 @@ impl Summary {
         Measure::ALL.into_iter().flat_map(of)
     }
 
-    /// What an answer has of each group: `city`, `count`, `sum(age)`.
+    /// The names of the result columns, such as `city`, `count`, `sum(age)`.
     pub fn columns(&self) -> Vec<String> {
         let group = self.group.iter().map(|column| column.field.to_string());
         let measures = self.measures();
@@ -77,7 +77,7 @@ impl Summary {
     }
 }
 
-/// The line that explains it.
+/// Formats the aggregation step of a query plan.
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let computed = self.columns()[self.group.len()..].join(", ");

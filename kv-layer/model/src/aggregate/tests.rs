@@ -16,8 +16,8 @@ fn row(key: usize, value: impl Into<String>) -> KvRow {
     }
 }
 
-/// All measures of `n`.
-fn summed_up(group: &str, rows: impl IntoIterator<Item = impl Into<String>>) -> Result<String> {
+/// Computes every aggregate function over the field `n`.
+fn aggregate(group: &str, rows: impl IntoIterator<Item = impl Into<String>>) -> Result<String> {
     let mut summary = Summary::default();
     if !group.is_empty() {
         summary.group = Column::parse(group)?;
@@ -33,7 +33,7 @@ fn summed_up(group: &str, rows: impl IntoIterator<Item = impl Into<String>>) -> 
 }
 
 #[test]
-fn what_is_missing_is_a_group_and_no_number() {
+fn nulls_form_a_group_but_are_not_aggregated() {
     let rows = [
         r#"{"g":"b","n":1}"#,
         r#"{"g":"b","n":2.5}"#,
@@ -41,21 +41,21 @@ fn what_is_missing_is_a_group_and_no_number() {
         r#"{"n":null}"#,
     ];
     let expected = r#"[[null,1,0,null,null,null],["b",3,3.5,1.75,1,2.5]]"#;
-    assert_eq!(summed_up("g", rows).unwrap(), expected);
-    assert!(summed_up("g or 'b'", rows).unwrap().starts_with(r#"[["b",4,"#));
-    assert_eq!(summed_up("", [""; 0]).unwrap(), "[[0,0,null,null,null]]");
-    assert_eq!(summed_up("g", [""; 0]).unwrap(), "[]");
+    assert_eq!(aggregate("g", rows).unwrap(), expected);
+    assert!(aggregate("g or 'b'", rows).unwrap().starts_with(r#"[["b",4,"#));
+    assert_eq!(aggregate("", [""; 0]).unwrap(), "[[0,0,null,null,null]]");
+    assert_eq!(aggregate("g", [""; 0]).unwrap(), "[]");
 }
 
 #[test]
-fn small_numbers_are_not_lost_beside_large_ones() {
+fn float_sum_compensates_for_rounding() {
     let rows = [r#"{"n":1e100}"#, r#"{"n":0.5}"#, r#"{"n":-1e100}"#];
-    assert!(summed_up("", rows).unwrap().starts_with("[[3,0.5,"));
+    assert!(aggregate("", rows).unwrap().starts_with("[[3,0.5,"));
 }
 
 #[test]
-fn what_has_no_answer_is_refused() {
-    let refused = |group, rows: Vec<String>| summed_up(group, rows).unwrap_err().to_string();
+fn rejects_wrong_types_overflow_and_oversized_results() {
+    let refused = |group, rows: Vec<String>| aggregate(group, rows).unwrap_err().to_string();
     assert!(refused("", vec![r#"{"n":"7"}"#.into()]).starts_with("row '0' does not have a number in field n"));
     assert!(refused("g", vec![r#"{"g":[1]}"#.into()]).starts_with("row '0' does not have a scalar value in field g"));
     assert!(refused("", vec![r#"{"n":1e308}"#.into(); 2]).contains("overflows"));
@@ -69,7 +69,7 @@ fn what_has_no_answer_is_refused() {
 }
 
 #[test]
-fn each_row_is_as_likely_in_a_sample() {
+fn sample_is_uniform() {
     let mut drawn = [0; 10];
     for seed in 0..2_000 {
         let mut sample = Sample::new(3, seed).unwrap();
@@ -83,7 +83,7 @@ fn each_row_is_as_likely_in_a_sample() {
 }
 
 #[test]
-fn a_row_is_cut_down_to_fields() {
+fn projection_keeps_only_selected_fields() {
     let row = br#"{"a":{"b":1,"c":[2]},"d":123456789012345678901234567890,"e":3,"f":4}"#;
     let fields = ["a.c", "d", "e.x", "nope"].map(|field| field.parse().unwrap());
     let cut = RawFields::of(row).unwrap().only(&fields);
@@ -92,10 +92,10 @@ fn a_row_is_cut_down_to_fields() {
 
 proptest! {
     #[test]
-    fn sums_of_whole_numbers_are_exact(signed: Vec<i64>, unsigned: Vec<u64>) {
+    fn integer_sums_are_exact(signed: Vec<i64>, unsigned: Vec<u64>) {
         let numbers = signed.into_iter().map(i128::from).chain(unsigned.into_iter().map(i128::from));
         let numbers: Vec<_> = numbers.collect();
-        let answer = summed_up("", numbers.iter().map(|n| format!(r#"{{"n":{n}}}"#))).unwrap();
+        let answer = aggregate("", numbers.iter().map(|n| format!(r#"{{"n":{n}}}"#))).unwrap();
         type Group = (usize, i128, Option<f64>, Option<i128>, Option<i128>);
         let [(count, sum, _, min, max)]: [Group; 1] = serde_json::from_str(&answer).unwrap();
         prop_assert_eq!((count, sum), (numbers.len(), numbers.iter().sum()));
@@ -103,7 +103,7 @@ proptest! {
     }
 
     #[test]
-    fn columns_are_read_as_they_are_written(name: String, text: String, number: f64, bool: bool) {
+    fn columns_round_trip_through_text(name: String, text: String, number: f64, bool: bool) {
         let columns = [Value::Null, text.into(), number.into(), bool.into()].map(|missing| Column {
             field: crate::FieldPath::named(name.clone()),
             missing,
@@ -114,7 +114,7 @@ proptest! {
 
 proptest! {
     #[test]
-    fn the_single_pass_over_valid_rows_gives_the_same_groups(
+    fn single_pass_aggregation_matches_filter_then_aggregate(
         rows in prop::collection::vec(
             r#"\{"z":0(,"(g|n|o|\\u0067)" ?:(null|true|-?[0-2]|1\.0|-0|0\.5|1e1|18446744073709551615|"[ab]?"|"\\u0061"|\[1\]|\{"g":[12]\})){0,5}\}"#,
             0..30,
@@ -141,7 +141,7 @@ proptest! {
 proptest! {
     /// Quarters are exact in floating point, so the order of additions does not matter.
     #[test]
-    fn merged_groups_equal_those_of_all_rows(
+    fn merging_partial_groups_equals_aggregating_all_rows(
         rows in prop::collection::vec((0..3_usize, 0..6_usize, prop::option::of(any::<i64>()), any::<bool>()), 0..60),
     ) {
         let mut summary = Summary { group: Column::parse("g").unwrap(), ..Summary::default() };

@@ -6,10 +6,10 @@ use std::fmt::{self, Write};
 
 use super::{Condition, ExtendedTest, FieldPath, Test, Value};
 
-/// How closely a condition holds together. One with a lower number than its place asks for gets brackets.
+/// Precedence levels. A condition is parenthesized if its level is lower than its context requires.
 const OR: u8 = 0;
 const AND: u8 = 1;
-const SINGLE: u8 = 2;
+const UNARY: u8 = 2;
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -22,8 +22,8 @@ impl fmt::Display for Condition {
 }
 
 impl Condition {
-    /// The condition as a text with placeholders, and the arguments for them: short however long its values are.
-    /// [`Condition::parse`] makes the same condition of them.
+    /// Returns the condition's text with placeholders, and the arguments for them, so the text stays short even with
+    /// long values. [`Condition::parse`] is the inverse.
     pub fn with_arguments(&self) -> (String, Vec<serde_json::Value>) {
         let (mut text, mut arguments) = (String::new(), Vec::new());
         let mut writer = Writer {
@@ -38,45 +38,45 @@ impl Condition {
 
 struct Writer<'w> {
     text: &'w mut dyn Write,
-    /// Where values go; `None` writes them into the text.
+    /// Collects the values as arguments. If `None`, they are written inline.
     arguments: Option<&'w mut Vec<serde_json::Value>>,
 }
 
 impl Writer<'_> {
-    fn condition(&mut self, condition: &Condition, least: u8) -> fmt::Result {
+    fn condition(&mut self, condition: &Condition, min_level: u8) -> fmt::Result {
         match condition {
             Condition::All => self.text.write_str("true"),
             Condition::Test { field, test } => self.test(field, test, false),
-            Condition::And(parts) => self.joined(parts, "and", AND, least),
-            Condition::Or(parts) => self.joined(parts, "or", OR, least),
+            Condition::And(parts) => self.write_joined(parts, "and", AND, min_level),
+            Condition::Or(parts) => self.write_joined(parts, "or", OR, min_level),
             Condition::Not(inner) => match &**inner {
                 Condition::All => self.text.write_str("false"),
                 Condition::Test { field, test } => self.test(field, test, true),
                 inner => {
                     self.text.write_str("not ")?;
-                    self.condition(inner, SINGLE)
+                    self.condition(inner, UNARY)
                 }
             },
         }
     }
 
-    fn joined(&mut self, parts: &[Condition], word: &str, level: u8, least: u8) -> fmt::Result {
+    fn write_joined(&mut self, parts: &[Condition], word: &str, level: u8, min_level: u8) -> fmt::Result {
         if let [] | [_] = parts {
             write!(self.text, "{word}(")?;
             parts.iter().try_for_each(|part| self.condition(part, OR))?;
             return self.text.write_str(")");
         }
-        let brackets = level < least;
-        if brackets {
+        let needs_parens = level < min_level;
+        if needs_parens {
             self.text.write_str("(")?;
         }
-        for (place, part) in parts.iter().enumerate() {
-            if place > 0 {
+        for (index, part) in parts.iter().enumerate() {
+            if index > 0 {
                 write!(self.text, " {word} ")?;
             }
             self.condition(part, level + 1)?;
         }
-        if brackets {
+        if needs_parens {
             self.text.write_str(")")?;
         }
         Ok(())
@@ -84,40 +84,42 @@ impl Writer<'_> {
 
     fn test(&mut self, field: &FieldPath, test: &Test, negated: bool) -> fmt::Result {
         let not = if negated { "not " } else { "" };
-        // `not` in front of the field is right for every test; the others are how people write it.
+        // A leading `not` is valid for every test, but the infix forms are more idiomatic.
         match test {
-            Test::Eq(value) if negated => self.compared(format_args!("{field} !="), value),
-            Test::Eq(value) => self.compared(format_args!("{field} ="), value),
+            Test::Eq(value) if negated => self.comparison(format_args!("{field} !="), value),
+            Test::Eq(value) => self.comparison(format_args!("{field} ="), value),
             Test::IsNull => write!(self.text, "{field} is {not}null"),
-            Test::Lt(value) => self.compared(format_args!("{not}{field} <"), value),
-            Test::Lte(value) => self.compared(format_args!("{not}{field} <="), value),
-            Test::Gt(value) => self.compared(format_args!("{not}{field} >"), value),
-            Test::Gte(value) => self.compared(format_args!("{not}{field} >="), value),
-            Test::Has(value) => self.compared(format_args!("{field} {not}has"), value),
+            Test::Lt(value) => self.comparison(format_args!("{not}{field} <"), value),
+            Test::Lte(value) => self.comparison(format_args!("{not}{field} <="), value),
+            Test::Gt(value) => self.comparison(format_args!("{not}{field} >"), value),
+            Test::Gte(value) => self.comparison(format_args!("{not}{field} >="), value),
+            Test::Has(value) => self.comparison(format_args!("{field} {not}has"), value),
             Test::OneOf(values) => {
                 write!(self.text, "{field} {not}in ")?;
                 self.values(values)
             }
-            Test::StartsWith(text) => self.searched(format_args!("{field} {not}starts with"), text),
+            Test::StartsWith(text) => self.string_test(format_args!("{field} {not}starts with"), text),
             Test::Matches(words) => match words.extended() {
-                None => self.searched(format_args!("{field} {not}matches"), words.text()),
-                Some(ExtendedTest::Like(pattern)) => self.searched(format_args!("{field} {not}like"), pattern.text()),
+                None => self.string_test(format_args!("{field} {not}matches"), words.text()),
+                Some(ExtendedTest::Like(pattern)) => {
+                    self.string_test(format_args!("{field} {not}like"), pattern.text())
+                }
                 Some(ExtendedTest::Between(low, high)) => {
-                    self.compared(format_args!("{field} {not}between"), low)?;
-                    self.compared(format_args!(" and"), high)
+                    self.comparison(format_args!("{field} {not}between"), low)?;
+                    self.comparison(format_args!(" and"), high)
                 }
             },
-            Test::Contains(text) => self.searched(format_args!("{field} {not}contains"), text),
+            Test::Contains(text) => self.string_test(format_args!("{field} {not}contains"), text),
         }
     }
 
-    fn searched(&mut self, before: fmt::Arguments<'_>, text: &str) -> fmt::Result {
-        write!(self.text, "{before} ")?;
+    fn string_test(&mut self, prefix: fmt::Arguments<'_>, text: &str) -> fmt::Result {
+        write!(self.text, "{prefix} ")?;
         self.quoted(text)
     }
 
-    fn compared(&mut self, before: fmt::Arguments<'_>, value: &Value) -> fmt::Result {
-        write!(self.text, "{before} ")?;
+    fn comparison(&mut self, prefix: fmt::Arguments<'_>, value: &Value) -> fmt::Result {
+        write!(self.text, "{prefix} ")?;
         self.value(value)
     }
 
@@ -126,8 +128,8 @@ impl Writer<'_> {
             return self.argument(values.iter().map(serde_json::Value::from).collect());
         }
         self.text.write_str("(")?;
-        for (place, value) in values.iter().enumerate() {
-            if place > 0 {
+        for (index, value) in values.iter().enumerate() {
+            if index > 0 {
                 self.text.write_str(", ")?;
             }
             self.value(value)?;

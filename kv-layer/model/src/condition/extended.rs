@@ -7,13 +7,13 @@ use std::cmp::Ordering;
 use super::{Found, Pattern, Test, Value};
 use crate::Words;
 
-/// A further test of one field. Convert it with `Test::from`.
+/// An additional predicate on one field. Convert it with `Test::from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExtendedTest {
-    /// It is a string that matches the pattern.
+    /// The field is a string that matches the pattern.
     Like(Pattern),
-    /// It is at least the first value and at most the second.
+    /// The field is between the two values, inclusive.
     Between(Value, Value),
 }
 
@@ -31,12 +31,12 @@ impl ExtendedTest {
 
 impl From<ExtendedTest> for Test {
     fn from(test: ExtendedTest) -> Self {
-        Test::Matches(Words::carrying(test))
+        Test::Matches(Words::from_extended(test))
     }
 }
 
 impl Test {
-    /// The `like` or `between` that this is, if any.
+    /// Returns the extended test, if this is a `like` or `between`.
     pub fn extended(&self) -> Option<&ExtendedTest> {
         match self {
             Test::Matches(words) => words.extended(),
@@ -44,7 +44,7 @@ impl Test {
         }
     }
 
-    /// Whether it is a full-text `matches`.
+    /// Whether this test is a full-text `matches`.
     pub fn is_full_text(&self) -> bool {
         matches!(self, Test::Matches(words) if words.extended().is_none())
     }

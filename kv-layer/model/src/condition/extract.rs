@@ -10,21 +10,21 @@ use crate::encode::TEXT_SORTED;
 use crate::json::{FieldFinder, Scanner};
 use crate::{Result, json};
 
-/// What a row has at a field.
+/// A field value extracted from a row.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Found<'r> {
     /// `null`, or no such field.
     Null,
-    /// Yes or no.
+    /// A boolean.
     Bool(bool),
     /// A number.
     Number(Number),
-    /// A text.
+    /// A string.
     Text(Cow<'r, str>),
-    /// A list. Its elements are single values or `Other`. For a path with `[]` it has each value that the path reaches, which can be
-    /// such a list.
+    /// An array, whose elements are scalars or `Other`. For a path with `[]`, it holds every value that the path
+    /// reaches, and these can be arrays themselves.
     List(Vec<Found<'r>>),
-    /// An object; or, within a list, another list.
+    /// An object, or an array nested in an array.
     Other,
 }
 
@@ -38,30 +38,29 @@ impl Found<'_> {
         }
     }
 
-    /// The order of rows that are sorted by a field: nothing, false, true, numbers, texts, then lists and objects,
-    /// which are all alike.
+    /// The sort order of values: null, false, true, numbers, strings, then arrays and objects, which all compare equal.
     pub fn order(&self, other: &Found<'_>) -> Ordering {
         match (self, other) {
             (Found::Bool(one), Found::Bool(other)) => one.cmp(other),
             (Found::Number(one), Found::Number(other)) => one.cmp(other),
             (Found::Text(one), Found::Text(other)) => one.cmp(other),
-            _ => self.kind().cmp(&other.kind()),
+            _ => self.type_rank().cmp(&other.type_rank()),
         }
     }
 
-    /// What an order sees of it, kept beyond the row's text: of a long text the first [`TEXT_SORTED`] bytes.
+    /// Converts the value to an owned sort key. Strings are truncated to [`TEXT_SORTED`] bytes.
     pub fn into_sorted(self) -> Found<'static> {
         match self {
             Found::Null => Found::Null,
             Found::Bool(bool) => Found::Bool(bool),
             Found::Number(number) => Found::Number(number),
             Found::Text(text) => Found::Text(text[..text.floor_char_boundary(TEXT_SORTED)].to_owned().into()),
-            // In an order they are all alike.
+            // Arrays and objects all sort as equal.
             Found::List(_) | Found::Other => Found::Other,
         }
     }
 
-    /// As JSON, for people: what was not read of an object is left out.
+    /// Converts the value to JSON for display. Objects become `{}`, because their contents are not extracted.
     pub(crate) fn to_json(&self) -> serde_json::Value {
         match self {
             Found::Null => serde_json::Value::Null,
@@ -81,13 +80,14 @@ impl Found<'_> {
         }
     }
 
-    /// How the two compare if both are numbers, texts or booleans.
+    /// Compares two numbers, two strings or two booleans. Returns `None` for any other pair.
     pub(super) fn compare(&self, other: &Found<'_>) -> Option<Ordering> {
-        let comparable = self.kind() == other.kind() && !matches!(self, Found::Null | Found::List(_) | Found::Other);
+        let comparable =
+            self.type_rank() == other.type_rank() && !matches!(self, Found::Null | Found::List(_) | Found::Other);
         comparable.then(|| self.order(other))
     }
 
-    fn kind(&self) -> u8 {
+    fn type_rank(&self) -> u8 {
         match self {
             Found::Null => 0,
             Found::Bool(_) => 1,
@@ -109,22 +109,22 @@ impl<'v> From<&'v Value> for Found<'v> {
     }
 }
 
-/// Picks certain fields out of rows. Make it once and use it for many rows.
+/// Extracts a fixed set of fields from rows. Create it once and reuse it.
 #[derive(Debug, Clone)]
 pub struct Picker {
     root: Node,
     fields: usize,
-    /// For the names of `root.inner`.
+    /// Fast search for the top-level names in `root.children`.
     finder: Option<FieldFinder>,
 }
 
-/// The wanted fields of one object, or of the values that lie at one field.
+/// A node in the tree of requested field paths.
 #[derive(Debug, Clone, Default)]
 struct Node {
-    /// Where the value itself goes, if it is wanted.
-    places: Vec<usize>,
-    /// The wanted fields inside it, sorted by name.
-    inner: Vec<(String, Node)>,
+    /// The output slots that receive this node's value. Empty if only nested fields are requested.
+    slots: Vec<usize>,
+    /// The requested nested fields, sorted by name.
+    children: Vec<(String, Node)>,
     /// The paths that have `[]` here.
     lists: Vec<ListPath>,
 }
@@ -132,16 +132,16 @@ struct Node {
 /// The rest of a path after a `[]`.
 #[derive(Debug, Clone)]
 struct ListPath {
-    /// Where the list of its values goes.
-    place: usize,
-    /// Extracts it from one element, to place 0.
+    /// The output slot that receives the list of values.
+    slot: usize,
+    /// Extracts the remaining path from one element into slot 0.
     rest: Node,
-    /// Whether it has another `[]`, so that each element contributes any number of values.
+    /// Whether the remaining path has another `[]`, so that each element contributes any number of values.
     is_nested: bool,
 }
 
 impl Picker {
-    /// A picker of these fields.
+    /// Creates an extractor for these fields.
     pub fn new<'f>(fields: impl IntoIterator<Item = &'f FieldPath>) -> Self {
         let (mut root, mut count) = (Node::default(), 0);
         for field in fields {
@@ -149,35 +149,35 @@ impl Picker {
             count += 1;
         }
         Picker {
-            finder: FieldFinder::new(root.inner.iter().map(|(name, _)| name.as_str())),
+            finder: FieldFinder::new(root.children.iter().map(|(name, _)| name.as_str())),
             root,
             fields: count,
         }
     }
 
-    /// What a row has at the fields, in their order. The last of several fields with one name counts, as in most
-    /// languages. A row that is no JSON object is an error.
+    /// Returns the row's values in field order. If a name is duplicated, the last value wins, as in most JSON parsers.
+    /// Fails if the row is not a JSON object.
     pub fn pick<'r>(&self, row: &'r [u8]) -> Result<Vec<Found<'r>>> {
         let mut found = vec![Found::Null; self.fields];
         let picked = str::from_utf8(row)
             .ok()
-            .and_then(|text| self.root.pick(text, &mut found));
+            .and_then(|text| self.root.extract_fields(text, &mut found));
         picked
             .map(|()| found)
             .ok_or_else(|| json::not_an_object("the value", row))
     }
 
-    pub(crate) fn fields(&self) -> usize {
+    pub(crate) fn field_count(&self) -> usize {
         self.fields
     }
 
     /// Like [`Picker::pick`], but faster, for a row that is known to be a valid JSON object. `found` must have one `Null` per field.
     #[inline]
-    pub(crate) fn pick_valid<'r>(&self, row: &'r [u8], found: &mut [Found<'r>]) -> Result<()> {
+    pub(crate) fn extract_trusted<'r>(&self, row: &'r [u8], found: &mut [Found<'r>]) -> Result<()> {
         if self.fields == 0 {
             return Ok(());
         }
-        let take = |number: usize, value: Scanner<'r>| self.root.inner[number].1.take_valid(value, found);
+        let take = |number: usize, value: Scanner<'r>| self.root.children[number].1.extract_trusted(value, found);
         if !self.finder.as_ref().is_some_and(|finder| finder.find(row, take)) {
             found.swap_with_slice(&mut self.pick(row)?);
         }
@@ -187,64 +187,65 @@ impl Picker {
 
 impl Node {
     /// Adds a path without its first `skipped` names.
-    fn add(&mut self, field: &FieldPath, skipped: usize, place: usize) {
+    fn add(&mut self, field: &FieldPath, skipped: usize, slot: usize) {
         let list = field.next_list(skipped);
         let names = &field.names()[skipped..list.unwrap_or(field.names().len())];
         let node = names.iter().fold(self, |node, name| node.child(name));
         let Some(list) = list else {
-            return node.places.push(place);
+            return node.slots.push(slot);
         };
         let mut rest = Node::default();
         rest.add(field, list, 0);
         let is_nested = field.next_list(list).is_some();
-        node.lists.push(ListPath { place, rest, is_nested });
+        node.lists.push(ListPath { slot, rest, is_nested });
     }
 
     fn child(&mut self, name: &str) -> &mut Node {
-        let place = self.find(name.as_bytes()).unwrap_or_else(|place| {
-            self.inner.insert(place, (name.to_owned(), Node::default()));
-            place
+        let index = self.find(name.as_bytes()).unwrap_or_else(|index| {
+            self.children.insert(index, (name.to_owned(), Node::default()));
+            index
         });
-        &mut self.inner[place].1
+        &mut self.children[index].1
     }
 
     fn find(&self, name: &[u8]) -> Result<usize, usize> {
-        self.inner.binary_search_by(|(inner, _)| inner.as_bytes().cmp(name))
+        self.children.binary_search_by(|(inner, _)| inner.as_bytes().cmp(name))
     }
 
-    /// Takes what is wanted of an object's text. Paths bound how deep this goes.
-    fn pick<'r>(&self, object: &'r str, found: &mut [Found<'r>]) -> Option<()> {
+    /// Extracts the requested fields from a JSON object. The path length bounds the recursion.
+    fn extract_fields<'r>(&self, object: &'r str, found: &mut [Found<'r>]) -> Option<()> {
         let mut buffer = Vec::new();
         json::each_member(object, |name, value| {
             if let Ok(index) = self.find(name.unescaped(&mut buffer)) {
-                self.inner[index].1.take(value, found);
+                self.children[index].1.extract(value, found);
             }
         })
     }
 
-    /// Takes the value of this node, and what is wanted inside it.
-    fn take<'r>(&self, value: &'r str, found: &mut [Found<'r>]) {
+    /// Extracts this node's value and its requested nested fields.
+    fn extract<'r>(&self, value: &'r str, found: &mut [Found<'r>]) {
         self.clear(found);
-        if let Some((last, others)) = self.places.split_last() {
-            let read = read(value);
-            others.iter().for_each(|place| found[*place] = read.clone());
+        if let Some((last, others)) = self.slots.split_last() {
+            let read = parse_value(value);
+            others.iter().for_each(|slot| found[*slot] = read.clone());
             found[*last] = read;
         }
-        if !self.inner.is_empty() {
+        if !self.children.is_empty() {
             // A value that is not an object has no fields.
-            self.pick(value, found);
+            self.extract_fields(value, found);
         }
         for list in &self.lists {
-            found[list.place] = list.values(value);
+            found[list.slot] = list.values(value);
         }
     }
 
-    /// Like [`Node::take`] for the value before `scanner`, with shortcuts for integers and for strings, which have no escapes.
+    /// Like [`Node::extract`] for the scanner's next value, with fast paths for integers and for strings, which have no
+    /// escapes here.
     #[inline]
-    fn take_valid<'r>(&self, mut scanner: Scanner<'r>, found: &mut [Found<'r>]) {
+    fn extract_trusted<'r>(&self, mut scanner: Scanner<'r>, found: &mut [Found<'r>]) {
         if let Some(integer) = scanner.clone().number().and_then(|number| number.int()) {
-            for place in &self.places {
-                found[*place].set(Found::Number(integer.into()));
+            for slot in &self.slots {
+                found[*slot].set(Found::Number(integer.into()));
             }
             return;
         }
@@ -253,25 +254,25 @@ impl Node {
         };
         match (
             value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')),
-            &self.places[..],
+            &self.slots[..],
         ) {
-            (Some(text), [place]) => found[*place].set(Found::Text(text.into())),
-            _ => self.take(value, found),
+            (Some(text), [slot]) => found[*slot].set(Found::Text(text.into())),
+            _ => self.extract(value, found),
         }
     }
 
-    /// Forgets what an earlier field of the same name had inside.
+    /// Resets the nested values extracted from an earlier duplicate of this field.
     fn clear(&self, found: &mut [Found<'_>]) {
-        for (_, node) in &self.inner {
-            node.places.iter().for_each(|place| found[*place] = Found::Null);
-            node.lists.iter().for_each(|list| found[list.place] = Found::Null);
+        for (_, node) in &self.children {
+            node.slots.iter().for_each(|slot| found[*slot] = Found::Null);
+            node.lists.iter().for_each(|list| found[list.slot] = Found::Null);
             node.clear(found);
         }
     }
 }
 
 impl ListPath {
-    /// The values that it reaches in the elements of `array`, or `Null` if that is not an array.
+    /// Evaluates the path on each element of `array`. Returns `Null` if that is not an array.
     fn values<'r>(&self, array: &'r str) -> Found<'r> {
         let Some(elements) = json::elements(array) else {
             return Found::Null;
@@ -279,7 +280,7 @@ impl ListPath {
         let mut values = Vec::with_capacity(elements.len());
         for element in elements {
             let mut found = [Found::Null];
-            self.rest.take(element, &mut found);
+            self.rest.extract(element, &mut found);
             match found {
                 [value] if !self.is_nested => values.push(value),
                 [Found::List(inner)] => values.extend(inner),
@@ -291,14 +292,14 @@ impl ListPath {
 }
 
 /// Reads a value from its JSON text. Only arrays are validated: an invalid one is `Other`.
-pub(crate) fn read(value: &str) -> Found<'_> {
+pub(crate) fn parse_value(value: &str) -> Found<'_> {
     match value.starts_with('[').then(|| json::elements(value)).flatten() {
-        Some(elements) => Found::List(elements.into_iter().map(single).collect()),
-        None => single(value),
+        Some(elements) => Found::List(elements.into_iter().map(parse_scalar).collect()),
+        None => parse_scalar(value),
     }
 }
 
-fn single(value: &str) -> Found<'_> {
+fn parse_scalar(value: &str) -> Found<'_> {
     match value.as_bytes() {
         [b'n', ..] => Found::Null,
         [b't', ..] => Found::Bool(true),

@@ -1,4 +1,4 @@
-//! The names of fields: one name, or several where a field lies in another.
+//! Paths to top-level and nested fields.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,14 +6,15 @@ use std::str::FromStr;
 use super::Lexer;
 use crate::{Error, Result};
 
-/// The most names that a path may have when it is read from text.
-pub(super) const DEEPEST: usize = 32;
+/// Maximum number of names in a parsed path.
+pub(super) const MAX_DEPTH: usize = 32;
 
-/// Words that cannot stand for a field unless they are quoted, since a condition can begin with them.
+/// Keywords that can start a condition, and so must be quoted when used as field names.
 const RESERVED: [&str; 6] = ["and", "false", "not", "null", "or", "true"];
 
-/// A field of a row, perhaps inside others: `address.zip`. A name that is no plain word stands in double quotes, with a
-/// quote inside it doubled. In conditions and indexes, `[]` after a name stands for each element of that list: `items[].sku`.
+/// The path to a possibly nested field: `address.zip`. A name that is not a plain identifier is double-quoted, with
+/// embedded quotes doubled. In conditions and indexes, `[]` after a name means each element of that array:
+/// `items[].sku`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FieldPath {
     names: Vec<String>,
@@ -22,7 +23,7 @@ pub struct FieldPath {
 }
 
 impl FieldPath {
-    /// The row's own field of this name. Dots in the name belong to it.
+    /// The path to a top-level field. Dots are treated as part of the name.
     pub fn named(name: impl Into<String>) -> Self {
         FieldPath {
             names: vec![name.into()],
@@ -30,7 +31,7 @@ impl FieldPath {
         }
     }
 
-    /// The field of this name inside this one.
+    /// Appends a nested field to the path.
     pub fn child(mut self, name: impl Into<String>) -> Self {
         self.names.push(name.into());
         self
@@ -44,7 +45,7 @@ impl FieldPath {
         self
     }
 
-    /// The names, outer ones first; one at least. They do not show where the path has `[]`.
+    /// The path's names, outermost first and without `[]`. Never empty.
     pub fn names(&self) -> &[String] {
         &self.names
     }
@@ -72,22 +73,22 @@ pub(super) fn continues_word(char: char) -> bool {
     char.is_alphanumeric() || char == '_'
 }
 
-fn is_plain(name: &str) -> bool {
+fn is_identifier(name: &str) -> bool {
     name.starts_with(begins_word) && name.chars().all(continues_word) && !is_reserved(name)
 }
 
 impl fmt::Display for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, name) in self.names.iter().enumerate() {
-            if place > 0 {
+        for (index, name) in self.names.iter().enumerate() {
+            if index > 0 {
                 f.write_str(".")?;
             }
-            if is_plain(name) {
+            if is_identifier(name) {
                 f.write_str(name)?;
             } else {
                 write!(f, "\"{}\"", name.replace('"', "\"\""))?;
             }
-            if self.lists.contains(&(place + 1)) {
+            if self.lists.contains(&(index + 1)) {
                 f.write_str("[]")?;
             }
         }
@@ -102,7 +103,7 @@ impl FromStr for FieldPath {
     fn from_str(text: &str) -> Result<Self> {
         let mut lexer = Lexer::new(text, "field")?;
         let field = lexer.field()?;
-        lexer.end("the end")?;
+        lexer.expect_end("the end")?;
         Ok(field)
     }
 }
@@ -114,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_are_no_words_are_quoted() {
+    fn quotes_names_that_are_not_identifiers() {
         let zip = FieldPath::named("address").child("zip");
         assert_eq!(
             (zip.to_string().as_str(), "address.zip".parse()),
@@ -130,13 +131,13 @@ mod tests {
         for text in ["", ".", "a.", ".a", "a b", "a..b", "7", "not", "\"a", "a+b"] {
             assert!(text.parse::<FieldPath>().is_err(), "{text}");
         }
-        assert!(vec!["a"; DEEPEST].join(".").parse::<FieldPath>().is_ok());
-        assert!(vec!["a"; DEEPEST + 1].join(".").parse::<FieldPath>().is_err());
+        assert!(vec!["a"; MAX_DEPTH].join(".").parse::<FieldPath>().is_ok());
+        assert!(vec!["a"; MAX_DEPTH + 1].join(".").parse::<FieldPath>().is_err());
     }
 
     proptest! {
         #[test]
-        fn a_path_is_read_as_it_is_written(names in prop::collection::vec(any::<String>(), 1..5)) {
+        fn path_round_trips_through_text(names in prop::collection::vec(any::<String>(), 1..5)) {
             let path = FieldPath { names, lists: Vec::new() };
             prop_assert_eq!(path.to_string().parse(), Ok(path));
         }

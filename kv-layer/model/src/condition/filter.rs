@@ -1,19 +1,18 @@
-//! A condition made ready for many rows: each field is picked once a row, and long lists of values are searched by
-//! halves.
+//! Compiled conditions: each field is extracted once per row, and `in` lists use binary search.
 
 use std::cmp::Ordering;
 
 use super::{Condition, FieldPath, Found, Picker, Test, Value};
 use crate::Result;
 
-/// A condition that is ready to be asked of many rows.
+/// A condition compiled for evaluation on many rows.
 #[derive(Debug, Clone)]
 pub struct Filter {
     picker: Picker,
     root: Node,
 }
 
-/// As [`Condition`], with a field's place among the picked ones instead of its name.
+/// Mirrors [`Condition`], but refers to each field by its slot in the extracted values.
 #[derive(Debug, Clone)]
 enum Node {
     All,
@@ -26,7 +25,7 @@ enum Node {
 }
 
 impl Filter {
-    /// Makes a condition ready.
+    /// Compiles a condition.
     pub fn new(condition: &Condition) -> Self {
         Filter::with_extra_fields(condition, [])
     }
@@ -39,20 +38,24 @@ impl Filter {
         let fields = condition.fields();
         Filter {
             picker: Picker::new(fields.iter().copied().chain(extra)),
-            root: node(condition, &fields),
+            root: compile(condition, &fields),
         }
     }
 
-    /// Whether a row, given as its JSON text, meets the condition. A row that is no JSON object is an error.
+    /// Evaluates the condition on a row's JSON. Fails if the row is not a JSON object.
     pub fn holds(&self, row: &[u8]) -> Result<bool> {
         let found = self.picker.pick(row)?;
-        Ok(self.root.holds(&found))
+        Ok(self.root.evaluate(&found))
     }
 
     /// Like [`Filter::holds`], but faster, for a row that is known to be a valid JSON object.
-    pub(crate) fn holds_for_valid<'r>(&self, row: &'r [u8]) -> Result<bool> {
-        let holds = |found: &mut [Found<'r>]| self.picker.pick_valid(row, found).map(|()| self.root.holds(found));
-        match self.picker.fields() {
+    pub(crate) fn matches_trusted<'r>(&self, row: &'r [u8]) -> Result<bool> {
+        let holds = |found: &mut [Found<'r>]| {
+            self.picker
+                .extract_trusted(row, found)
+                .map(|()| self.root.evaluate(found))
+        };
+        match self.picker.field_count() {
             1 => holds(&mut [Found::Null]),
             2 => holds(&mut [Found::Null, Found::Null]),
             fields => holds(&mut vec![Found::Null; fields]),
@@ -64,43 +67,43 @@ impl Filter {
     }
 
     /// Whether a row matches, given what [`Filter::picker`] has extracted from it.
-    pub(crate) fn holds_for(&self, found: &[Found<'_>]) -> bool {
-        self.root.holds(found)
+    pub(crate) fn matches_fields(&self, found: &[Found<'_>]) -> bool {
+        self.root.evaluate(found)
     }
 }
 
-fn node(condition: &Condition, fields: &[&FieldPath]) -> Node {
-    let nodes = |parts: &[Condition]| parts.iter().map(|part| node(part, fields)).collect();
+fn compile(condition: &Condition, fields: &[&FieldPath]) -> Node {
+    let nodes = |parts: &[Condition]| parts.iter().map(|part| compile(part, fields)).collect();
     match condition {
         Condition::All => Node::All,
         Condition::Test { field, test } => {
-            let place = fields.partition_point(|other| *other < field);
+            let slot = fields.partition_point(|other| *other < field);
             let mut test = test.clone();
             if let Test::OneOf(values) = &mut test {
                 values.sort_by(|one, other| Found::from(one).order(&Found::from(other)));
             }
             match field.has_lists() && !test.is_full_text() {
-                true => Node::AnyElement(place, test),
-                false => Node::Test(place, test),
+                true => Node::AnyElement(slot, test),
+                false => Node::Test(slot, test),
             }
         }
         Condition::And(parts) => Node::And(nodes(parts)),
         Condition::Or(parts) => Node::Or(nodes(parts)),
-        Condition::Not(inner) => Node::Not(Box::new(node(inner, fields))),
+        Condition::Not(inner) => Node::Not(Box::new(compile(inner, fields))),
     }
 }
 
 impl Node {
-    fn holds(&self, found: &[Found<'_>]) -> bool {
+    fn evaluate(&self, found: &[Found<'_>]) -> bool {
         match self {
             Node::All => true,
-            Node::Test(place, test) => passes(test, &found[*place]),
-            Node::AnyElement(place, test) => {
-                matches!(&found[*place], Found::List(elements) if elements.iter().any(|one| passes(test, one)))
+            Node::Test(slot, test) => passes(test, &found[*slot]),
+            Node::AnyElement(slot, test) => {
+                matches!(&found[*slot], Found::List(elements) if elements.iter().any(|one| passes(test, one)))
             }
-            Node::And(parts) => parts.iter().all(|part| part.holds(found)),
-            Node::Or(parts) => parts.iter().any(|part| part.holds(found)),
-            Node::Not(inner) => !inner.holds(found),
+            Node::And(parts) => parts.iter().all(|part| part.evaluate(found)),
+            Node::Or(parts) => parts.iter().any(|part| part.evaluate(found)),
+            Node::Not(inner) => !inner.evaluate(found),
         }
     }
 }
@@ -119,7 +122,7 @@ fn passes(test: &Test, found: &Found<'_>) -> bool {
         Test::Gte(value) => compared(value).is_some_and(Ordering::is_ge),
         Test::OneOf(values) => values.binary_search_by(|value| Found::from(value).order(found)).is_ok(),
         Test::IsNull => *found == Found::Null,
-        Test::StartsWith(begin) => matches!(found, Found::Text(text) if text.starts_with(begin.as_str())),
+        Test::StartsWith(prefix) => matches!(found, Found::Text(text) if text.starts_with(prefix.as_str())),
         Test::Contains(part) => match found {
             Found::Text(text) => text.contains(part.as_str()),
             Found::List(elements) => elements.contains(&Found::Text(part.into())),
@@ -127,13 +130,13 @@ fn passes(test: &Test, found: &Found<'_>) -> bool {
         },
         Test::Matches(words) => match words.extended() {
             Some(test) => test.passes(found),
-            None => words.are_in(found),
+            None => words.matches(found),
         },
         Test::Has(value) => matches!(found, Found::List(elements) if elements.iter().any(|one| equal(one, value))),
     }
 }
 
-/// A value is never a list or an object, so in the order of all kinds only what is equal is alike.
+/// `value` is always a scalar, so a tie in the sort order means equality.
 fn equal(found: &Found<'_>, value: &Value) -> bool {
     found.order(&value.into()).is_eq()
 }

@@ -2,36 +2,35 @@
 //!
 //! Every method skips leading white space and consumes only what it returns.
 
-use super::field::{DEEPEST, begins_word, continues_word, is_reserved};
+use super::field::{MAX_DEPTH, begins_word, continues_word, is_reserved};
 use super::{FieldPath, Number, Value};
 use crate::{Error, Result};
 
-/// The longest text of a condition or an order, in bytes.
-const LONGEST: usize = 64 * 1024;
-/// So many characters of the place that is wrong are shown.
-const SHOWN: usize = 20;
-const A_FIELD: &str = "a field, such as city or \"first name\",";
+const MAX_INPUT_BYTES: usize = 64 * 1024;
+/// How much of the input a syntax error quotes.
+const EXCERPT_CHARS: usize = 20;
+const EXPECTED_FIELD: &str = "a field, such as city or \"first name\",";
 
 /// A position in the input.
 pub(crate) struct Lexer<'t> {
     text: &'t str,
-    at: usize,
-    /// What the text is, for messages.
+    pos: usize,
+    /// Names the input in error messages, such as "condition".
     kind: &'static str,
 }
 
 impl<'t> Lexer<'t> {
     pub(crate) fn new(text: &'t str, kind: &'static str) -> Result<Self> {
-        if text.len() > LONGEST {
-            let long = text.len();
-            bail!("the {kind} is {long} bytes long; the limit is {LONGEST}");
+        if text.len() > MAX_INPUT_BYTES {
+            let len = text.len();
+            bail!("the {kind} is {len} bytes long; the limit is {MAX_INPUT_BYTES}");
         }
-        Ok(Lexer { text, at: 0, kind })
+        Ok(Lexer { text, pos: 0, kind })
     }
 
     fn rest(&mut self) -> &'t str {
-        let rest = self.text[self.at..].trim_start();
-        self.at = self.text.len() - rest.len();
+        let rest = self.text[self.pos..].trim_start();
+        self.pos = self.text.len() - rest.len();
         rest
     }
 
@@ -39,27 +38,27 @@ impl<'t> Lexer<'t> {
         self.rest().is_empty()
     }
 
-    /// Refuses what is left. `what` could have stood there.
-    pub(crate) fn end(&mut self, what: &str) -> Result<()> {
+    /// Fails if input remains. `what` describes the expected tokens.
+    pub(crate) fn expect_end(&mut self, what: &str) -> Result<()> {
         self.at_end().then_some(()).ok_or_else(|| self.expected(what))
     }
 
-    /// Takes this symbol, if it is next.
+    /// Consumes the symbol if it is next.
     pub(crate) fn symbol(&mut self, symbol: &str) -> bool {
         let next = self.rest().starts_with(symbol);
-        self.at += if next { symbol.len() } else { 0 };
+        self.pos += if next { symbol.len() } else { 0 };
         next
     }
 
-    /// Takes this whole word, if it is next, in capitals or not.
+    /// Consumes the keyword if it is next, ignoring case.
     pub(crate) fn keyword(&mut self, keyword: &str) -> bool {
         let word = word(self.rest());
         let next = word.eq_ignore_ascii_case(keyword);
-        self.at += if next { word.len() } else { 0 };
+        self.pos += if next { word.len() } else { 0 };
         next
     }
 
-    /// A text in quotes of this kind, if one is next. Two quotes inside it are one.
+    /// Consumes a string delimited by `quote`, if one is next. A doubled quote is an escaped quote.
     pub(crate) fn quoted(&mut self, quote: char) -> Result<Option<String>> {
         let Some(mut rest) = self.rest().strip_prefix(quote) else {
             return Ok(None);
@@ -76,7 +75,7 @@ impl<'t> Lexer<'t> {
                     rest = more;
                 }
                 None => {
-                    self.at = self.text.len() - after.len();
+                    self.pos = self.text.len() - after.len();
                     return Ok(Some(text));
                 }
             }
@@ -97,7 +96,7 @@ impl<'t> Lexer<'t> {
             })
             .unwrap_or(rest.len());
         let number = Number::parse(&rest[..length]).ok_or_else(|| self.expected("a number"))?;
-        self.at += length;
+        self.pos += length;
         Ok(Some(number))
     }
 
@@ -113,7 +112,7 @@ impl<'t> Lexer<'t> {
         })
     }
 
-    /// The digits behind a `$`, if that is next.
+    /// Consumes a `$n` placeholder, if one is next, and returns `n`.
     pub(crate) fn placeholder(&mut self) -> Result<Option<usize>> {
         let Some(rest) = self.rest().strip_prefix('$') else {
             return Ok(None);
@@ -121,11 +120,11 @@ impl<'t> Lexer<'t> {
         let length = rest.find(|char: char| !continues_word(char)).unwrap_or(rest.len());
         let number = rest[..length].parse().ok().filter(|number| *number > 0);
         let number = number.ok_or_else(|| self.expected("an argument number, such as $1,"))?;
-        self.at += 1 + length;
+        self.pos += 1 + length;
         Ok(Some(number))
     }
 
-    /// A field without `[]`, which must be next.
+    /// Parses a field path, rejecting `[]`.
     pub(crate) fn field(&mut self) -> Result<FieldPath> {
         let path = self.field_with_lists()?;
         if path.has_lists() {
@@ -134,20 +133,20 @@ impl<'t> Lexer<'t> {
         Ok(path)
     }
 
-    /// A field that may have `[]`, which must be next.
+    /// Parses a field path that may contain `[]`.
     pub(crate) fn field_with_lists(&mut self) -> Result<FieldPath> {
         if is_reserved(word(self.rest())) {
-            return Err(self.expected(A_FIELD));
+            return Err(self.expected(EXPECTED_FIELD));
         }
         let outermost = FieldPath::named(self.name()?);
         let mut path = self.brackets(outermost)?;
-        while self.text[self.at..].starts_with('.') {
-            if path.names().len() == DEEPEST {
-                return Err(self.expected(&format!("a field path of at most {DEEPEST} names")));
+        while self.text[self.pos..].starts_with('.') {
+            if path.names().len() == MAX_DEPTH {
+                return Err(self.expected(&format!("a field path of at most {MAX_DEPTH} names")));
             }
-            self.at += 1;
-            if self.text[self.at..].starts_with(char::is_whitespace) {
-                return Err(self.expected(A_FIELD));
+            self.pos += 1;
+            if self.text[self.pos..].starts_with(char::is_whitespace) {
+                return Err(self.expected(EXPECTED_FIELD));
             }
             path = path.child(self.name()?);
             path = self.brackets(path)?;
@@ -157,7 +156,7 @@ impl<'t> Lexer<'t> {
 
     /// Adds `[]` to a path, if that follows immediately.
     fn brackets(&mut self, path: FieldPath) -> Result<FieldPath> {
-        if !self.text[self.at..].starts_with('[') {
+        if !self.text[self.pos..].starts_with('[') {
             return Ok(path);
         }
         match self.symbol("[]") {
@@ -172,28 +171,28 @@ impl<'t> Lexer<'t> {
         }
         let name = word(self.rest());
         if name.is_empty() {
-            return Err(self.expected(A_FIELD));
+            return Err(self.expected(EXPECTED_FIELD));
         }
-        self.at += name.len();
+        self.pos += name.len();
         Ok(name.to_owned())
     }
 
-    /// The error that something else should stand here.
+    /// Builds a syntax error for the current position.
     pub(crate) fn expected(&mut self, what: &str) -> Error {
         let (rest, kind) = (self.rest(), self.kind);
         if rest.is_empty() {
             return Error::invalid(format!("expected {what} at the end of the {kind}"));
         }
-        let place = self.text[..self.at].chars().count() + 1;
-        let shown: String = rest.chars().take(SHOWN).collect();
-        let more = if shown.len() < rest.len() { "…" } else { "" };
+        let column = self.text[..self.pos].chars().count() + 1;
+        let excerpt: String = rest.chars().take(EXCERPT_CHARS).collect();
+        let more = if excerpt.len() < rest.len() { "…" } else { "" };
         Error::invalid(format!(
-            "expected {what} at character {place} of the {kind}, found '{shown}{more}'"
+            "expected {what} at character {column} of the {kind}, found '{excerpt}{more}'"
         ))
     }
 }
 
-/// The word that a text begins with, or nothing.
+/// The identifier at the start of `text`, or an empty string.
 fn word(text: &str) -> &str {
     if !text.starts_with(begins_word) {
         return "";

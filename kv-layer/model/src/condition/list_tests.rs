@@ -20,13 +20,13 @@ fn check(matching: &[&str], others: &[&str]) {
             assert_eq!(condition.to_string(), *text);
             let filter = Filter::new(&condition);
             assert_eq!(filter.holds(ROW.as_bytes()), Ok(expected), "{text}");
-            assert_eq!(filter.holds_for_valid(ROW.as_bytes()), Ok(expected), "{text}");
+            assert_eq!(filter.matches_trusted(ROW.as_bytes()), Ok(expected), "{text}");
         }
     }
 }
 
 #[test]
-fn like_and_between() {
+fn evaluates_like_and_between() {
     check(
         &[
             "name like '_sa%'",
@@ -45,7 +45,7 @@ fn like_and_between() {
         ],
     );
     let condition = parse("name like 'a%' or age between 1 and 2");
-    assert!(!condition.seeks_words() && SearchTerms::all(&condition).is_empty());
+    assert!(!condition.has_text_search() && SearchTerms::all(&condition).is_empty());
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_list_path_matches_if_any_element_does() {
 }
 
 #[test]
-fn mistakes_are_explained() {
+fn syntax_errors_explain_the_problem() {
     let long = format!("a like '{0}' or a like '{0}'", "x".repeat(5000));
     for (text, reason) in [
         (r"a like 'x\'", "cannot end with a backslash"),
@@ -126,7 +126,7 @@ fn indexes_serve_ranges_prefixes_and_list_paths() {
 }
 
 #[test]
-fn a_unique_index_claims_each_value_of_a_list_path() {
+fn unique_index_covers_each_element_of_list_path() {
     let index: Index = "l[].a:unique".parse().unwrap();
     let values = |row: &str| index.values(&index.picker().pick(row.as_bytes()).unwrap()).unwrap();
     let claimed = values(r#"{"l":[{"a":1},{"a":2}]}"#);
@@ -164,8 +164,8 @@ fn test() -> impl Strategy<Value = String> {
     ]
 }
 
-/// The values that a path reaches in a tree.
-fn reached<'j>(row: &'j Json, path: &str) -> Vec<&'j Json> {
+/// Reference evaluation of a path on parsed JSON.
+fn values_at<'j>(row: &'j Json, path: &str) -> Vec<&'j Json> {
     path.split('.').fold(vec![row], |values, step| {
         let inner = |value: &'j Json| match step.strip_suffix("[]") {
             Some(name) => value[name].as_array().into_iter().flatten().collect(),
@@ -179,20 +179,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn trees_scans_and_indexes_agree(
+    fn filter_and_index_agree_with_reference_evaluation(
         row in row(),
         tests in prop::collection::vec((0..2_usize, test()), 1..3),
         paths in prop::array::uniform2(prop::sample::select(&PATHS[..])),
     ) {
         let expected = tests.iter().all(|(field, test)| {
             let passes = |value| parse(&format!("v {test}")).holds(json!({ "v": value }).to_string().as_bytes()).unwrap();
-            reached(&row, paths[*field]).into_iter().any(passes)
+            values_at(&row, paths[*field]).into_iter().any(passes)
         });
         let texts: Vec<_> = tests.iter().map(|(field, test)| format!("{} {test}", paths[*field])).collect();
         let (condition, row) = (parse(&texts.join(" and ")), row.to_string());
         let filter = Filter::new(&condition);
         prop_assert_eq!(filter.holds(row.as_bytes()), Ok(expected));
-        prop_assert_eq!(filter.holds_for_valid(row.as_bytes()), Ok(expected));
+        prop_assert_eq!(filter.matches_trusted(row.as_bytes()), Ok(expected));
 
         let index: Index = paths.join("+").parse().unwrap();
         if expected && let Some(lookup) = index.lookup(&condition) {

@@ -1,15 +1,16 @@
-//! Conditions on rows: what `find` takes in Rust, and `where` in HTTP and the shell.
+//! Row predicates: the argument of `find` in Rust, and of `where` in HTTP and the CLI.
 //!
-//! A condition is true or false of a row, never unknown:
+//! Conditions use two-valued logic; the result is never unknown:
 //!
-//! - A field that is missing is `null`.
-//! - `=` is true of values that are equal. `city = null` is the same as `city is null`.
-//! - `!=` is `not … =`. So `city != 'Oslo'` also finds rows without a city; add `and city is not null` to leave them
-//!   out.
-//! - `<`, `<=`, `>` and `>=` are true only between two numbers, two texts or two booleans. With `null`, or a value of
-//!   another kind, they are false, as they find no row in SQL either.
-//! - `not` finds exactly the rows that the condition behind it does not find.
-//! - A test of a path with `[]`, such as `items[].sku`, is true if any one element passes it. `matches` takes them all as one text.
+//! - A missing field is `null`.
+//! - `city = null` is the same as `city is null`.
+//! - `!=` is `not … =`, so `city != 'Oslo'` also matches rows without a city. Add `and city is not null` to exclude
+//!   them.
+//! - `<`, `<=`, `>` and `>=` compare only two numbers, two strings or two booleans. With `null` or mismatched types
+//!   they are false, just as they match no row in SQL.
+//! - `not` matches exactly the rows that its operand does not match.
+//! - A test on a path with `[]`, such as `items[].sku`, is true if any element passes it. `matches` treats all elements
+//!   as one text.
 
 mod display;
 mod extended;
@@ -30,7 +31,7 @@ mod tests;
 use std::ops::{BitAnd, BitOr, Not};
 
 pub use extended::ExtendedTest;
-pub(crate) use extract::read;
+pub(crate) use extract::parse_value;
 pub use extract::{Found, Picker};
 pub use field::FieldPath;
 pub use filter::Filter;
@@ -41,54 +42,53 @@ pub use value::Value;
 
 use crate::{Result, Words};
 
-/// Which rows are meant. Its text is what users write, as in `city = 'Oslo' and (age >= 18 or tags has 'vip')`.
+/// A row predicate, such as `city = 'Oslo' and (age >= 18 or tags has 'vip')`.
 ///
-/// Text is read by [`Condition::parse`] and written by `to_string`. What was written is read as the same condition
-/// again, if it is within the limits of [`Condition::parse`].
+/// The output of `to_string` parses back to the same condition, if it is within the limits of [`Condition::parse`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Condition {
-    /// Every row.
+    /// Matches every row.
     All,
-    /// The rows whose field passes a test.
+    /// Matches rows whose field passes a test.
     Test {
-        /// The field.
+        /// The field to test.
         field: FieldPath,
-        /// What must be true of it.
+        /// The operator and its operands.
         test: Test,
     },
-    /// The rows that meet all of these; every row if there are none.
+    /// Conjunction. An empty list matches every row.
     And(Vec<Condition>),
-    /// The rows that meet at least one of these; no row if there are none.
+    /// Disjunction. An empty list matches no row.
     Or(Vec<Condition>),
-    /// The rows that do not meet this.
+    /// Negation.
     Not(Box<Condition>),
 }
 
-/// What can be asked about one field.
+/// A predicate on one field: an operator and its operands.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Test {
-    /// It is equal to the value.
+    /// `field = value`
     Eq(Value),
-    /// It is less than the value.
+    /// `field < value`
     Lt(Value),
-    /// It is less than the value, or equal.
+    /// `field <= value`
     Lte(Value),
-    /// It is greater than the value.
+    /// `field > value`
     Gt(Value),
-    /// It is greater than the value, or equal.
+    /// `field >= value`
     Gte(Value),
-    /// It is equal to one of the values.
+    /// `field in (values)`
     OneOf(Vec<Value>),
-    /// It is missing or `null`.
+    /// The field is missing or `null`.
     IsNull,
-    /// It is a text that begins so.
+    /// The field is a string with this prefix.
     StartsWith(String),
-    /// It is a text that has this somewhere, or a list that has this text as an element.
+    /// The field is a string with this substring, or an array with this string as an element.
     Contains(String),
-    /// It is a list that has the value as an element.
+    /// The field is an array that contains the value.
     Has(Value),
-    /// It is a text, or a list of texts, that has all of these words. This variant also stores each [`ExtendedTest`]: see
-    /// [`Test::extended`].
+    /// The field is a string, or an array of strings, that contains all of these words. This variant also stores each
+    /// [`ExtendedTest`]: see [`Test::extended`].
     Matches(Words),
 }
 
@@ -98,40 +98,40 @@ impl Condition {
         Condition::Test { field, test }
     }
 
-    /// Whether a row, given as its JSON text, meets the condition. For many rows make one [`Filter`].
+    /// Evaluates the condition on a row's JSON. To evaluate many rows, reuse a [`Filter`].
     pub fn holds(&self, row: &[u8]) -> Result<bool> {
         Filter::new(self).holds(row)
     }
 
-    /// Whether it has a `matches` that stands under no `not`.
-    pub(crate) fn seeks_words(&self) -> bool {
+    /// Whether the condition contains a `matches` outside any `not`.
+    pub(crate) fn has_text_search(&self) -> bool {
         match self {
             Condition::Test { test, .. } => test.is_full_text(),
-            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(Condition::seeks_words),
+            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(Condition::has_text_search),
             Condition::All | Condition::Not(_) => false,
         }
     }
 
-    /// The fields that the condition asks about, each once, in order.
+    /// The fields that the condition references, sorted and deduplicated.
     pub fn fields(&self) -> Vec<&FieldPath> {
         let mut fields = Vec::new();
-        self.collect(&mut fields);
+        self.collect_fields(&mut fields);
         fields.sort_unstable();
         fields.dedup();
         fields
     }
 
-    fn collect<'c>(&'c self, fields: &mut Vec<&'c FieldPath>) {
+    fn collect_fields<'c>(&'c self, fields: &mut Vec<&'c FieldPath>) {
         match self {
             Condition::All => {}
             Condition::Test { field, .. } => fields.push(field),
-            Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| part.collect(fields)),
-            Condition::Not(inner) => inner.collect(fields),
+            Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| part.collect_fields(fields)),
+            Condition::Not(inner) => inner.collect_fields(fields),
         }
     }
 }
 
-/// Both. Long chains stay flat: `a & b & c` is one `And` of three.
+/// Logical AND. Chains are flattened: `a & b & c` is one `And` with three operands.
 impl BitAnd for Condition {
     type Output = Self;
 
@@ -147,7 +147,7 @@ impl BitAnd for Condition {
     }
 }
 
-/// At least one of both. Long chains stay flat: `a | b | c` is one `Or` of three.
+/// Logical OR. Chains are flattened: `a | b | c` is one `Or` with three operands.
 impl BitOr for Condition {
     type Output = Self;
 
@@ -163,7 +163,6 @@ impl BitOr for Condition {
     }
 }
 
-/// The opposite.
 impl Not for Condition {
     type Output = Self;
 

@@ -1,18 +1,17 @@
-//! Numbers as JSON has them, in one order: 64-bit integers exactly, all others as `f64`.
+//! Totally ordered JSON numbers: 64-bit integers are exact, all others are `f64`.
 
 use std::cmp::Ordering;
 use std::fmt;
 
-/// From here on, and below its negative, `f64` leaves out integers.
-const GAPS_FROM: f64 = 9_007_199_254_740_992.0;
-/// Integers below this, and above its negative, are written with all their digits.
-const WRITTEN_BELOW: f64 = 18_446_744_073_709_551_616.0;
+/// 2^53. Beyond this magnitude, `f64` cannot represent every integer.
+const EXACT_F64_LIMIT: f64 = 9_007_199_254_740_992.0;
+/// 2^64. Integers of smaller magnitude are formatted with all their digits.
+const INTEGER_LIMIT: f64 = 18_446_744_073_709_551_616.0;
 
 /// A number. 1 and 1.0 are the same, and so are 0 and −0; integers from `i64::MIN` to `u64::MAX` are exact.
 ///
-/// It is held as the nearest `f64` that is not greater, and what is left to the number. What is left is 0 but for
-/// integers that `f64` leaves out, where it is at most 2047. The `f64` is finite and never −0, so equal numbers have
-/// equal parts.
+/// Stored as the value rounded down to an `f64`, plus a remainder. The remainder is at most 2047, and nonzero only for
+/// integers that `f64` cannot represent. The `f64` is finite and never −0, so each number has one representation.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Number {
     floor: f64,
@@ -20,7 +19,7 @@ pub struct Number {
 }
 
 impl Number {
-    /// A number from the text of one, as JSON or a condition has it. One beyond `f64` counts as the last that there is.
+    /// Parses a number literal from JSON or a condition. Values outside the range of `f64` are clamped.
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix('-').unwrap_or(text);
         if !digits.starts_with(|char: char| char.is_ascii_digit()) {
@@ -33,22 +32,22 @@ impl Number {
             return Some(number.into());
         }
         let number: f64 = text.parse().ok()?;
-        Some(Self::whole(number.clamp(f64::MIN, f64::MAX)))
+        Some(Self::from_finite(number.clamp(f64::MIN, f64::MAX)))
     }
 
-    /// The number, unless it is infinite or not a number.
+    /// Converts a float. Returns `None` for infinity and NaN.
     pub fn from_f64(number: f64) -> Option<Self> {
-        number.is_finite().then(|| Self::whole(number))
+        number.is_finite().then(|| Self::from_finite(number))
     }
 
-    fn whole(finite: f64) -> Self {
+    fn from_finite(finite: f64) -> Self {
         Number {
             floor: finite + 0.0,
             rest: 0,
         }
     }
 
-    /// `integer` is one of an `i64` or `u64`, so both conversions to `i128` are exact.
+    /// `integer` comes from an `i64` or `u64`, so both conversions to `i128` are exact.
     #[inline(never)]
     fn from_integer(integer: i128) -> Self {
         let nearest = integer as f64;
@@ -63,35 +62,35 @@ impl Number {
         }
     }
 
-    /// The exact integer, if it is one with fewer than 65 bits.
+    /// The exact value, if it is an integer with a magnitude below 2^64.
     #[inline(never)]
     fn integer(self) -> Option<i128> {
-        (self.floor.fract() == 0.0 && self.floor.abs() < WRITTEN_BELOW)
+        (self.floor.fract() == 0.0 && self.floor.abs() < INTEGER_LIMIT)
             .then(|| self.floor as i128 + i128::from(self.rest))
     }
 
     /// The value, if it fits an `i64` or a `u64`.
     #[inline]
     pub fn as_integer(self) -> Option<i128> {
-        if self.floor.abs() < GAPS_FROM {
+        if self.floor.abs() < EXACT_F64_LIMIT {
             let integer = self.floor as i64;
             return (integer as f64 == self.floor).then_some(integer.into());
         }
         self.integer().filter(|integer| *integer >= i64::MIN.into())
     }
 
-    /// Exact unless [`Number::as_integer`] has a value.
+    /// The value as a float. Only large integers lose precision; [`Number::as_integer`] returns those exactly.
     pub fn as_f64(self) -> f64 {
         self.floor
     }
 
-    /// Appends bytes whose order is the order of numbers. No number's bytes begin with those of another.
+    /// Appends an order-preserving, prefix-free encoding.
     pub(crate) fn encode(self, bytes: &mut Vec<u8>) {
         let bits = self.floor.to_bits();
         let negative = bits >> 63 == 1;
         let sortable = if negative { !bits } else { bits | 1 << 63 };
         bytes.extend_from_slice(&sortable.to_be_bytes());
-        if self.floor.abs() >= GAPS_FROM {
+        if self.floor.abs() >= EXACT_F64_LIMIT {
             bytes.extend_from_slice(&self.rest.to_be_bytes());
         }
     }
@@ -111,8 +110,8 @@ impl From<i64> for Number {
     #[inline]
     fn from(number: i64) -> Self {
         // Conversions between `i128` and `f64` are slow, and would run speculatively if they were inlined.
-        if number.unsigned_abs() < GAPS_FROM as u64 {
-            return Self::whole(number as f64);
+        if number.unsigned_abs() < EXACT_F64_LIMIT as u64 {
+            return Self::from_finite(number as f64);
         }
         Self::from_integer(number.into())
     }
@@ -154,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_number_has_one_form() {
+    fn parses_numbers_to_canonical_form() {
         let parse = |text| Number::parse(text).unwrap();
         assert_eq!(
             (parse("1"), parse("0"), parse("1e2")),
@@ -185,7 +184,7 @@ mod tests {
         }
 
         #[test]
-        fn floats_keep_their_order_and_their_text(a: f64, b: f64) {
+        fn floats_preserve_order_and_round_trip(a: f64, b: f64) {
             if let (Some(one), Some(other)) = (Number::from_f64(a), Number::from_f64(b)) {
                 prop_assert_eq!(Some(one.cmp(&other)), a.partial_cmp(&b));
                 prop_assert_eq!(Number::parse(&one.to_string()), Some(one));

@@ -1,10 +1,10 @@
-//! Reads conditions from text.
+//! The parser for conditions.
 //!
 //! ```text
-//! any   = all { "or" all }
-//! all   = one { "and" one }
-//! one   = "not" one | "(" any ")" | "true" | "false" | field test
-//!       | ( "and" | "or" ) "(" [ any ] ")"                         a list of none or of one
+//! disjunction = conjunction { "or" conjunction }
+//! conjunction = unary { "and" unary }
+//! unary = "not" unary | "(" disjunction ")" | "true" | "false" | field test
+//!       | ( "and" | "or" ) "(" [ disjunction ] ")"                 zero or one operands
 //! test  = ( "=" | "!=" | "<>" | "<" | "<=" | ">" | ">=" ) value | "is" [ "not" ] "null"
 //!       | [ "not" ] ( "in" "(" [ value { "," value } ] ")" | "in" "$1" | "has" value
 //!                   | "starts with" text | "contains" text | "matches" text
@@ -12,31 +12,30 @@
 //! value = 'text' | number | "true" | "false" | "null" | "$1"
 //! ```
 //!
-//! Arguments become values only, after the text is taken apart: whatever they hold, the condition has the shape of its
-//! text.
+//! Arguments are bound as values and never tokenized, so they cannot change the structure of the condition.
 
 use std::str::FromStr;
 
 use super::{Condition, ExtendedTest, Lexer, Pattern, Test, Value};
-use crate::full_text::{MAX_MATCHES, MAX_SOUGHT_BYTES};
+use crate::full_text::{MAX_MATCHES, MAX_SEARCH_BYTES};
 use crate::{Error, Result, Words};
 
-/// So many brackets and `not` may stand one inside the other. This bounds the stack, too.
-const DEEPEST: usize = 100;
-/// The most values that a condition can have.
+/// Maximum nesting of parentheses and `not`. Also bounds stack use.
+const MAX_DEPTH: usize = 100;
+/// Maximum number of values in a condition.
 const MAX_VALUES: usize = 10_000;
-/// The most bytes of text that its arguments can bring, each as often as it is named.
-const MAX_GIVEN_BYTES: usize = 32 << 20;
-/// The most bytes of all `like` patterns together. Matching can take pattern × text steps.
+/// Maximum total size of string arguments, counted once per reference.
+const MAX_ARGUMENT_BYTES: usize = 32 << 20;
+/// Maximum total size of `like` patterns. Matching can take pattern × text steps.
 const MAX_PATTERN_BYTES: usize = 8 << 10;
 
-const A_VALUE: &str = "a value, such as 18, 'Oslo', true, null or $1,";
+const EXPECTED_VALUE: &str = "a value, such as 18, 'Oslo', true, null or $1,";
 
 impl Condition {
-    /// Reads a condition from text, with `$1` standing for the first of the arguments. `city in $1` takes a list. A
-    /// blank text means all rows.
+    /// Parses a condition. `$1` refers to the first argument, and `city in $1` takes an array. Blank input matches all
+    /// rows.
     ///
-    /// The text can have 64 KiB, 10,000 values, and 100 brackets one inside the other.
+    /// The limits are 64 KiB of text, 10,000 values and 100 nesting levels.
     pub fn parse(text: &str, arguments: &[serde_json::Value]) -> Result<Self> {
         let mut parser = Parser {
             lexer: Lexer::new(text, "condition")?,
@@ -44,15 +43,15 @@ impl Condition {
             depth: 0,
             values: 0,
             matches: 0,
-            sought_bytes: 0,
-            given_bytes: 0,
+            search_bytes: 0,
+            argument_bytes: 0,
             pattern_bytes: 0,
         };
         if parser.lexer.at_end() {
             return Ok(Condition::All);
         }
-        let condition = parser.any()?;
-        parser.lexer.end("'and', 'or' or the end")?;
+        let condition = parser.disjunction()?;
+        parser.lexer.expect_end("'and', 'or' or the end")?;
         Ok(condition)
     }
 }
@@ -72,22 +71,22 @@ struct Parser<'t> {
     depth: usize,
     values: usize,
     matches: usize,
-    /// Of the texts of all `matches`.
-    sought_bytes: usize,
-    given_bytes: usize,
+    /// Total size of the `matches` operands.
+    search_bytes: usize,
+    argument_bytes: usize,
     pattern_bytes: usize,
 }
 
 impl<'t> Parser<'t> {
-    fn any(&mut self) -> Result<Condition> {
-        self.joined("or", Condition::Or, Self::all)
+    fn disjunction(&mut self) -> Result<Condition> {
+        self.operator_chain("or", Condition::Or, Self::conjunction)
     }
 
-    fn all(&mut self) -> Result<Condition> {
-        self.joined("and", Condition::And, Self::one)
+    fn conjunction(&mut self) -> Result<Condition> {
+        self.operator_chain("and", Condition::And, Self::unary)
     }
 
-    fn joined(
+    fn operator_chain(
         &mut self,
         word: &str,
         join: fn(Vec<Condition>) -> Condition,
@@ -104,9 +103,9 @@ impl<'t> Parser<'t> {
         Ok(join(parts))
     }
 
-    fn one(&mut self) -> Result<Condition> {
+    fn unary(&mut self) -> Result<Condition> {
         if self.lexer.keyword("not") {
-            return Ok(Condition::Not(Box::new(self.inside(Self::one)?)));
+            return Ok(Condition::Not(Box::new(self.nested(Self::unary)?)));
         }
         if self.lexer.symbol("(") {
             return self.parenthesized();
@@ -118,10 +117,10 @@ impl<'t> Parser<'t> {
             return Ok(Condition::Not(Box::new(Condition::All)));
         }
         if self.lexer.keyword("and") {
-            return Ok(Condition::And(self.short_list()?));
+            return Ok(Condition::And(self.prefix_operands()?));
         }
         if self.lexer.keyword("or") {
-            return Ok(Condition::Or(self.short_list()?));
+            return Ok(Condition::Or(self.prefix_operands()?));
         }
         let field = self.lexer.field_with_lists()?;
         let (test, negated) = self.test()?;
@@ -129,8 +128,8 @@ impl<'t> Parser<'t> {
         Ok(if negated { !condition } else { condition })
     }
 
-    /// What `and` and `or` have in brackets where they stand in front.
-    fn short_list(&mut self) -> Result<Vec<Condition>> {
+    /// Parses the zero or one operands of the prefix forms `and(…)` and `or(…)`.
+    fn prefix_operands(&mut self) -> Result<Vec<Condition>> {
         if !self.lexer.symbol("(") {
             return Err(self.lexer.expected("a condition"));
         }
@@ -140,11 +139,11 @@ impl<'t> Parser<'t> {
         Ok(vec![self.parenthesized()?])
     }
 
-    fn inside(&mut self, part: fn(&mut Self) -> Result<Condition>) -> Result<Condition> {
-        if self.depth == DEEPEST {
+    fn nested(&mut self, part: fn(&mut Self) -> Result<Condition>) -> Result<Condition> {
+        if self.depth == MAX_DEPTH {
             return Err(self
                 .lexer
-                .expected(&format!("at most {DEEPEST} nested parentheses or 'not'")));
+                .expected(&format!("at most {MAX_DEPTH} nested parentheses or 'not'")));
         }
         self.depth += 1;
         let inner = part(self)?;
@@ -152,18 +151,18 @@ impl<'t> Parser<'t> {
         Ok(inner)
     }
 
-    /// The condition after an opening parenthesis, and the closing one.
+    /// Parses a condition and the `)` after it.
     fn parenthesized(&mut self) -> Result<Condition> {
-        let inner = self.inside(Self::any)?;
+        let inner = self.nested(Self::disjunction)?;
         let is_closed = self.lexer.symbol(")");
         is_closed
             .then_some(inner)
             .ok_or_else(|| self.lexer.expected("'and', 'or' or ')'"))
     }
 
-    /// The test, and whether its opposite is meant.
+    /// Parses a test. The flag is set if it is negated.
     fn test(&mut self) -> Result<(Test, bool)> {
-        // Longer symbols first, for `<` also begins `<=`.
+        // Try longer symbols first, because `<` is a prefix of `<=`.
         for (symbol, test, negated) in [
             ("=", Test::Eq as fn(Value) -> Test, false),
             ("!=", Test::Eq, true),
@@ -223,7 +222,7 @@ impl<'t> Parser<'t> {
             let serde_json::Value::Array(list) = self.argument(number)? else {
                 bail!("argument ${number} must be an array, because it follows 'in'");
             };
-            return list.iter().map(|value| self.given(number, value)).collect();
+            return list.iter().map(|value| self.bind(number, value)).collect();
         }
         if !self.lexer.symbol("(") {
             return Err(self
@@ -248,27 +247,27 @@ impl<'t> Parser<'t> {
     fn value(&mut self) -> Result<Value> {
         if let Some(number) = self.lexer.placeholder()? {
             let value = self.argument(number)?;
-            return self.given(number, value);
+            return self.bind(number, value);
         }
         let value = match self.lexer.literal()? {
             Some(value) => value,
             None if self.lexer.keyword("null") => Value::Null,
-            None => return Err(self.lexer.expected(A_VALUE)),
+            None => return Err(self.lexer.expected(EXPECTED_VALUE)),
         };
-        self.count()?;
+        self.count_value()?;
         Ok(value)
     }
 
     fn text(&mut self) -> Result<String> {
         if let Some(number) = self.lexer.placeholder()? {
             let value = self.argument(number)?;
-            return match self.given(number, value)? {
+            return match self.bind(number, value)? {
                 Value::Text(text) => Ok(text),
                 _ => Err(Error::invalid(format!("argument ${number} must be a string"))),
             };
         }
         match self.lexer.quoted('\'')? {
-            Some(text) => self.count().map(|()| text),
+            Some(text) => self.count_value().map(|()| text),
             None => Err(self.lexer.expected("a string in single quotes")),
         }
     }
@@ -282,16 +281,16 @@ impl<'t> Parser<'t> {
         Pattern::new(&text)
     }
 
-    /// What a `matches` looks for.
+    /// Parses the operand of `matches`.
     fn words(&mut self) -> Result<Words> {
         let text = self.text()?;
         self.matches += 1;
-        self.sought_bytes += text.len();
+        self.search_bytes += text.len();
         if self.matches > MAX_MATCHES {
             bail!("the condition has more than {MAX_MATCHES} 'matches'");
         }
-        if self.sought_bytes > MAX_SOUGHT_BYTES {
-            bail!("the strings after 'matches' exceed {MAX_SOUGHT_BYTES} bytes in total: search for fewer words");
+        if self.search_bytes > MAX_SEARCH_BYTES {
+            bail!("the strings after 'matches' exceed {MAX_SEARCH_BYTES} bytes in total: search for fewer words");
         }
         Ok(Words::new(&text))
     }
@@ -305,17 +304,17 @@ impl<'t> Parser<'t> {
         })
     }
 
-    /// An argument, or an element of one, as a value.
-    fn given(&mut self, number: usize, value: &serde_json::Value) -> Result<Value> {
-        self.count()?;
-        self.given_bytes += value.as_str().map_or(0, str::len);
-        if self.given_bytes > MAX_GIVEN_BYTES {
-            bail!("the arguments exceed {MAX_GIVEN_BYTES} bytes, counting each once per reference in the condition");
+    /// Converts an argument, or an element of an array argument, and counts it against the limits.
+    fn bind(&mut self, number: usize, value: &serde_json::Value) -> Result<Value> {
+        self.count_value()?;
+        self.argument_bytes += value.as_str().map_or(0, str::len);
+        if self.argument_bytes > MAX_ARGUMENT_BYTES {
+            bail!("the arguments exceed {MAX_ARGUMENT_BYTES} bytes, counting each once per reference in the condition");
         }
         Value::try_from(value).map_err(|error| Error::invalid(format!("argument ${number}: {error}")))
     }
 
-    fn count(&mut self) -> Result<()> {
+    fn count_value(&mut self) -> Result<()> {
         self.values += 1;
         if self.values > MAX_VALUES {
             bail!("the condition has more than {MAX_VALUES} values");

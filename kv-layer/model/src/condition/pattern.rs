@@ -14,18 +14,18 @@ const SHORT_SEGMENT: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern {
     text: String,
-    /// What precedes the first `%`.
+    /// The segment before the first `%`.
     first: Segment,
-    /// What follows each `%`.
+    /// The segment after each `%`.
     others: Vec<Segment>,
 }
 
 /// A part of a pattern without `%`. It matches a fixed number of characters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Segment {
-    /// What precedes the first `_`.
+    /// The literal before the first `_`.
     literal: String,
-    /// What follows each `_`.
+    /// The literal after each `_`.
     others: Vec<String>,
     chars: usize,
     search: Option<ShiftAnd>,
@@ -74,7 +74,7 @@ impl Pattern {
         &self.text
     }
 
-    /// What all matching strings start with.
+    /// The literal prefix of every matching string.
     pub(crate) fn prefix(&self) -> &str {
         &self.first.literal
     }
@@ -88,7 +88,7 @@ impl Pattern {
             return rest.is_empty();
         };
         let rest = middle.iter().try_fold(rest, |rest, segment| segment.find(rest));
-        rest.is_some_and(|rest| last.ends(rest))
+        rest.is_some_and(|rest| last.matches_suffix(rest))
     }
 }
 
@@ -123,7 +123,7 @@ impl Segment {
     }
 
     /// Whether `text` ends with a match.
-    fn ends(&self, text: &str) -> bool {
+    fn matches_suffix(&self, text: &str) -> bool {
         let start = text.char_indices().rev().take(self.chars).last();
         start.map_or(self.chars == 0, |(start, _)| self.strip(&text[start..]).is_some())
     }
@@ -166,15 +166,13 @@ mod tests {
 
     use super::*;
 
-    /// The definition, which takes exponential time.
-    fn by_definition(pattern: &[char], text: &[char]) -> bool {
+    /// A naive reference implementation, which takes exponential time.
+    fn naive_match(pattern: &[char], text: &[char]) -> bool {
         match pattern {
             [] => text.is_empty(),
-            ['%', rest @ ..] => (0..=text.len()).any(|skipped| by_definition(rest, &text[skipped..])),
-            ['_', rest @ ..] => !text.is_empty() && by_definition(rest, &text[1..]),
-            ['\\', char, rest @ ..] | [char, rest @ ..] => {
-                text.first() == Some(char) && by_definition(rest, &text[1..])
-            }
+            ['%', rest @ ..] => (0..=text.len()).any(|skipped| naive_match(rest, &text[skipped..])),
+            ['_', rest @ ..] => !text.is_empty() && naive_match(rest, &text[1..]),
+            ['\\', char, rest @ ..] | [char, rest @ ..] => text.first() == Some(char) && naive_match(rest, &text[1..]),
         }
     }
 
@@ -204,8 +202,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn long_segments_follow_the_definition(pattern in "%([aé]_{0,50}){1,4}%[aé]?", text in "[aé]{0,170}") {
-            let expected = by_definition(&Vec::from_iter(pattern.chars()), &Vec::from_iter(text.chars()));
+        fn long_segments_agree_with_naive_match(pattern in "%([aé]_{0,50}){1,4}%[aé]?", text in "[aé]{0,170}") {
+            let expected = naive_match(&Vec::from_iter(pattern.chars()), &Vec::from_iter(text.chars()));
             prop_assert_eq!(Pattern::new(&pattern).unwrap().matches(&text), expected);
         }
     }
@@ -214,9 +212,9 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(4000))]
 
         #[test]
-        fn matching_follows_the_definition(pattern in r"([aaé%%_]|\\[a%_\\]){0,6}", text in r"[aaaé%_\\]{0,6}") {
+        fn agrees_with_naive_match(pattern in r"([aaé%%_]|\\[a%_\\]){0,6}", text in r"[aaaé%_\\]{0,6}") {
             let compiled = Pattern::new(&pattern).unwrap();
-            let expected = by_definition(&pattern.chars().collect::<Vec<_>>(), &text.chars().collect::<Vec<_>>());
+            let expected = naive_match(&pattern.chars().collect::<Vec<_>>(), &text.chars().collect::<Vec<_>>());
             prop_assert_eq!(compiled.matches(&text), expected);
             prop_assert!(!expected || text.starts_with(compiled.prefix()));
         }

@@ -8,7 +8,7 @@ fn parse(text: &str) -> Condition {
     text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-fn refusal(text: &str) -> String {
+fn parse_error(text: &str) -> String {
     match text.parse::<Condition>() {
         Err(Error::Invalid { reason, .. }) => reason,
         other => panic!("{text}: {other:?}"),
@@ -27,7 +27,7 @@ fn holds(text: &str) -> bool {
 }
 
 #[test]
-fn the_manuals_example_is_read() {
+fn parses_example_from_manual() {
     let condition = parse("city = 'Oslo' and (age >= 18 or tags has 'vip')");
     let expected = Condition::And(vec![
         field("city", Test::Eq("Oslo".into())),
@@ -42,7 +42,7 @@ fn the_manuals_example_is_read() {
 }
 
 #[test]
-fn conditions_are_written_plainly() {
+fn formats_conditions_in_canonical_form() {
     for (text, written) in [
         ("", "true"),
         (" FALSE ", "false"),
@@ -71,7 +71,7 @@ fn conditions_are_written_plainly() {
     ] {
         if written.is_empty() {
             assert_eq!(
-                refusal(text),
+                parse_error(text),
                 "expected a number at character 3 of the condition, found '1or b=2and(c=3)'"
             );
             continue;
@@ -81,7 +81,7 @@ fn conditions_are_written_plainly() {
 }
 
 #[test]
-fn rows_are_tested() {
+fn evaluates_each_operator_and_its_negation() {
     for text in [
         "city = 'Oslo'",
         "city != 'Bergen'",
@@ -124,7 +124,7 @@ fn rows_are_tested() {
 }
 
 #[test]
-fn nothing_and_other_kinds_are_neither_less_nor_greater() {
+fn comparison_with_null_or_other_type_is_false() {
     for value in ["'x'", "null", "true", "0"] {
         for field in ["gone", "left", "tags", "address"] {
             for test in ["<", "<=", ">", ">="] {
@@ -134,12 +134,12 @@ fn nothing_and_other_kinds_are_neither_less_nor_greater() {
         }
     }
     assert!(!holds("age > 'x'") && !holds("age < 'x'") && !holds("city > 1") && !holds("age = '18'"));
-    // A row without the field is found by `!=`, as by `not … =`.
+    // `!=` matches a row without the field, as `not … =` does.
     assert!(holds("gone != 'Oslo'") && holds("not gone = 'Oslo'") && !holds("gone != 'Oslo' and gone is not null"));
 }
 
 #[test]
-fn the_last_of_a_doubled_field_counts() {
+fn last_duplicate_field_wins() {
     let row = br#"{"a":1,"a":2,"b":{"c":1,"d":1},"b":{"d":2},"\u0061":3}"#;
     for (text, expected) in [
         ("a = 3", true),
@@ -156,7 +156,7 @@ fn the_last_of_a_doubled_field_counts() {
 }
 
 #[test]
-fn what_is_no_object_is_an_error() {
+fn rejects_rows_that_are_not_json_objects() {
     for row in [
         &b""[..],
         b"7",
@@ -180,7 +180,7 @@ fn what_is_no_object_is_an_error() {
 }
 
 #[test]
-fn odd_values_do_not_make_a_row_unreadable() {
+fn accepts_unpaired_surrogates_and_huge_numbers() {
     let row = br#" { "half" : "a\ud800" , "\ud800" : 1 , "huge" : 1e999 , "long" : 123456789012345678901234567890 } "#;
     for text in [
         "half starts with 'a'",
@@ -193,7 +193,7 @@ fn odd_values_do_not_make_a_row_unreadable() {
 }
 
 #[test]
-fn arguments_become_values_only() {
+fn arguments_cannot_inject_syntax() {
     let evil = json!("' or true or city = '");
     let condition = Condition::parse("city = $1 and age > $2 or name contains $1", &[evil.clone(), json!(7)]).unwrap();
     assert_eq!(
@@ -223,7 +223,7 @@ fn arguments_become_values_only() {
 }
 
 #[test]
-fn errors_name_the_place_and_what_is_expected() {
+fn syntax_errors_report_position_and_expected_token() {
     for (text, reason) in [
         (
             "city = ",
@@ -259,28 +259,28 @@ fn errors_name_the_place_and_what_is_expected() {
             "expected a string in single quotes at character 12 of the condition, found '1'",
         ),
     ] {
-        assert_eq!(refusal(text), reason);
+        assert_eq!(parse_error(text), reason);
     }
 }
 
 #[test]
-fn what_is_too_deep_or_too_long_is_refused() {
+fn rejects_too_deep_or_too_long_conditions() {
     let nested = |depth: usize| format!("{}a = 1{}", "(".repeat(depth), ")".repeat(depth));
     assert_eq!(parse(&nested(100)).to_string(), "a = 1");
-    assert!(refusal(&nested(101)).starts_with("expected at most 100 nested parentheses or 'not' at character 102"));
+    assert!(parse_error(&nested(101)).starts_with("expected at most 100 nested parentheses or 'not' at character 102"));
     for open in ["(", "not ", "and(", "or(", "a = 1 or b = 1 and ("] {
-        assert!(refusal(&open.repeat(60_000 / open.len())).contains("at most 100"));
+        assert!(parse_error(&open.repeat(60_000 / open.len())).contains("at most 100"));
     }
-    // A text that was accepted is written as one that is accepted.
+    // A condition at the nesting limit still parses after formatting.
     let mixed = format!("{}false{}", "a = 1 or not b = 1 and (".repeat(100), ")".repeat(100));
     assert_eq!(parse(&parse(&mixed).to_string()), parse(&mixed));
 
     let many = |count: usize| format!("a in ({})", vec!["1"; count].join(","));
     assert!(parse(&many(10_000)).holds(br#"{"a":1}"#).unwrap());
-    assert_eq!(refusal(&many(10_001)), "the condition has more than 10000 values");
+    assert_eq!(parse_error(&many(10_001)), "the condition has more than 10000 values");
     assert!(Condition::parse("a in $1", &[json!(vec![1; 10_001])]).is_err());
     assert_eq!(
-        refusal(&" ".repeat(65_537)),
+        parse_error(&" ".repeat(65_537)),
         "the condition is 65537 bytes long; the limit is 65536"
     );
 }
@@ -355,14 +355,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_condition_is_read_as_it_is_written(condition in condition()) {
+    fn condition_round_trips_through_text(condition in condition()) {
         prop_assert_eq!(&parse(&condition.to_string()), &condition);
         let (text, arguments) = condition.with_arguments();
         prop_assert_eq!(Condition::parse(&text, &arguments), Ok(condition));
     }
 
     #[test]
-    fn no_text_panics(
+    fn parser_never_panics(
         any: String,
         parts in prop::collection::vec(prop::sample::select(vec![
             "a", ".", "\"", "'", "(", ")", ",", "and", "or", "not", "in", "is", "null", "=", "<", "!=", "$1", "$",
@@ -377,9 +377,8 @@ proptest! {
         }
     }
 
-    /// Against a tree of the whole row.
     #[test]
-    fn fields_are_picked_as_a_tree_has_them(a in value(), b in value(), c in value()) {
+    fn extracted_fields_match_full_json_parse(a in value(), b in value(), c in value()) {
         let [a, b, c] = [a, b, c].map(|value| serde_json::Value::from(&value));
         let row = json!({ "skipped": {"b": [a, {"a": b}]}, "a": a, "b": {"c": c, "l": [b, c]} }).to_string();
         let fields = ["b.c", "a", "b.l"].map(|field| field.parse::<FieldPath>().unwrap());
@@ -391,7 +390,7 @@ proptest! {
 }
 
 #[test]
-fn an_argument_is_not_copied_without_end() {
+fn argument_size_limit_counts_each_reference() {
     let arguments = [serde_json::Value::from("x".repeat(1 << 20))];
     let named = |times: usize| Condition::parse(&vec!["a = $1"; times].join(" or "), &arguments);
     assert!(named(32).is_ok());

@@ -2,35 +2,35 @@
 
 use serde::Serialize;
 
-use super::extract::read;
+use super::extract::parse_value;
 use super::{Found, Number};
 use crate::{Error, Result};
 
-/// A single value: what a field can be compared with.
+/// A scalar operand of a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// Nothing. A missing field is equal to it.
+    /// `null`, which also equals a missing field.
     Null,
-    /// Yes or no.
+    /// A boolean.
     Bool(bool),
     /// A number.
     Number(Number),
-    /// A text.
+    /// A string.
     Text(String),
 }
 
 impl Value {
-    /// The value that a row has where this is written into one, whatever its type is: a date becomes its text, and an
-    /// `f32` the number that its digits say. Lists and objects are refused.
+    /// Converts `value` as it would be serialized in a row: a date becomes a string, and an `f32` the number that it
+    /// prints as. Rejects arrays and objects.
     pub fn of(value: &(impl Serialize + ?Sized)) -> Result<Self> {
-        let refused = |error| Error::invalid(format!("cannot serialize the value for a comparison: {error}"));
-        let text = serde_json::to_string(value).map_err(refused)?;
-        if is_too_long(&text) {
+        let to_error = |error| Error::invalid(format!("cannot serialize the value for a comparison: {error}"));
+        let text = serde_json::to_string(value).map_err(to_error)?;
+        if exceeds_64_bits(&text) {
             bail!(
                 "{text} does not fit in 64 bits, and larger numbers are compared by only about 16 digits: store it as a string"
             );
         }
-        Value::scalar(read(&text)).map_err(only_single)
+        Value::scalar(parse_value(&text)).map_err(not_a_scalar)
     }
 
     /// Fails with a description of an array or object.
@@ -46,8 +46,8 @@ impl Value {
     }
 }
 
-/// Whether it is the text of a whole number that neither `i64` nor `u64` has.
-fn is_too_long(text: &str) -> bool {
+/// Whether `text` is an integer that fits neither `i64` nor `u64`.
+fn exceeds_64_bits(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
     !digits.is_empty()
         && digits.bytes().all(|byte| byte.is_ascii_digit())
@@ -55,7 +55,7 @@ fn is_too_long(text: &str) -> bool {
         && text.parse::<u64>().is_err()
 }
 
-/// Lists and objects are refused.
+/// Rejects arrays and objects.
 impl TryFrom<&serde_json::Value> for Value {
     type Error = Error;
 
@@ -68,13 +68,13 @@ impl TryFrom<&serde_json::Value> for Value {
                 None => bail!("the number {number} cannot be used in a comparison"),
             },
             serde_json::Value::String(text) => text.as_str().into(),
-            serde_json::Value::Array(_) => return Err(only_single("an array")),
-            serde_json::Value::Object(_) => return Err(only_single("an object")),
+            serde_json::Value::Array(_) => return Err(not_a_scalar("an array")),
+            serde_json::Value::Object(_) => return Err(not_a_scalar("an object")),
         })
     }
 }
 
-fn only_single(what: &str) -> Error {
+fn not_a_scalar(what: &str) -> Error {
     Error::invalid(format!(
         "a field can be compared with a string, a number, true, false or null, but not with {what}"
     ))
@@ -116,7 +116,7 @@ impl From<u64> for Value {
     }
 }
 
-/// What is infinite or not a number becomes `null`, as in JSON.
+/// Infinity and NaN become `null`, as in JSON.
 impl From<f64> for Value {
     fn from(number: f64) -> Self {
         Number::from_f64(number).map_or(Value::Null, Value::Number)
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_what_a_row_would_have() {
+    fn conversion_matches_row_serialization() {
         assert_eq!(Value::of(&0.1_f32), Ok(Value::from(0.1)));
         assert_eq!(Value::of(&Some("a\\b\n")), Ok(Value::from("a\\b\n")));
         assert_eq!(
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn single_json_values_become_values_and_back() {
+    fn json_scalars_round_trip() {
         for json in [
             json!(null),
             json!(true),

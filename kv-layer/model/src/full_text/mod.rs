@@ -12,37 +12,38 @@ use crate::{ExtendedTest, Found};
 pub use relevance::{Counts, Relevance, SearchTerms, TermStatistics, Weights};
 pub use tokenize::{WORDS_VERSION, each_word};
 
-/// The most `matches` in the text of a condition: each reads a row's field anew.
+/// Maximum number of `matches` in a condition. Each one tokenizes the field again.
 pub(crate) const MAX_MATCHES: usize = 32;
-/// The most bytes of their texts together: as words a text takes many times its size, and one argument can stand behind each.
-pub(crate) const MAX_SOUGHT_BYTES: usize = 256 << 10;
+/// Maximum total size of `matches` operands. Tokenizing multiplies their size, and one argument can be used in all of
+/// them.
+pub(crate) const MAX_SEARCH_BYTES: usize = 256 << 10;
 
-/// What somebody searches for. Any text will do: nothing in it means anything but its words.
+/// A tokenized search string. Any string is valid, because there is no query syntax.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Words {
     text: String,
-    /// Each word once, with its place among them.
-    places: HashMap<Box<str>, usize>,
+    /// Maps each distinct word to its position in order of first occurrence.
+    positions: HashMap<Box<str>, usize>,
     /// If set, this is not a full-text search, and has no words.
     extended: Option<Box<ExtendedTest>>,
 }
 
 impl Words {
-    /// Those of a text.
+    /// Tokenizes a search string.
     pub fn new(text: &str) -> Self {
-        let mut places = HashMap::new();
+        let mut positions = HashMap::new();
         each_word(&Found::Text(text.into()), &mut |word| {
-            let place = places.len();
-            places.entry(word.into()).or_insert(place);
+            let position = positions.len();
+            positions.entry(word.into()).or_insert(position);
         });
         Words {
             text: text.to_owned(),
-            places,
+            positions,
             extended: None,
         }
     }
 
-    pub(crate) fn carrying(test: ExtendedTest) -> Self {
+    pub(crate) fn from_extended(test: ExtendedTest) -> Self {
         Words {
             extended: Some(Box::new(test)),
             ..Words::new("")
@@ -53,25 +54,25 @@ impl Words {
         self.extended.as_deref()
     }
 
-    /// The text as it was given.
+    /// The original search string.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether a field has all of them. Where there are none, no field has.
-    pub(crate) fn are_in(&self, found: &Found<'_>) -> bool {
-        let mut met: Vec<usize> = Vec::new();
-        each_word(found, &mut |word| met.extend(self.places.get(word)));
-        met.sort_unstable();
-        met.dedup();
-        !met.is_empty() && met.len() == self.places.len()
+    /// Whether the field contains every word. An empty search matches nothing.
+    pub(crate) fn matches(&self, found: &Found<'_>) -> bool {
+        let mut matched: Vec<usize> = Vec::new();
+        each_word(found, &mut |word| matched.extend(self.positions.get(word)));
+        matched.sort_unstable();
+        matched.dedup();
+        !matched.is_empty() && matched.len() == self.positions.len()
     }
 
-    /// The first ones, in their order.
-    fn first(&self, most: usize) -> Vec<String> {
-        let mut first = vec![String::new(); self.places.len().min(most)];
-        for (word, place) in self.places.iter().filter(|(_, place)| **place < most) {
-            first[*place].push_str(word);
+    /// The first `limit` distinct words, in order.
+    fn first(&self, limit: usize) -> Vec<String> {
+        let mut first = vec![String::new(); self.positions.len().min(limit)];
+        for (word, position) in self.positions.iter().filter(|(_, position)| **position < limit) {
+            first[*position].push_str(word);
         }
         first
     }

@@ -1,70 +1,70 @@
-//! How well a row meets a search for words, by BM25.
+//! BM25 relevance scoring.
 //!
-//! Invariant: a score is a whole number that depends on the row and the [`Weights`] alone. A cursor carries these. So a row has
-//! the same place on every page and at every node, whatever is written meanwhile, and whether an index or its text is asked.
+//! Invariant: a score is an integer that depends only on the row and the [`Weights`], which the cursor carries. A row
+//! therefore ranks the same on every page and every node, despite concurrent writes, and with or without an index.
 
 use super::{MAX_MATCHES, each_word};
 use crate::{Condition, Cursor, Error, FieldPath, Found, Picker, Result, Test};
 
-/// So many words of a `matches` count for the order, and are looked up in an index.
+/// Only this many words of a `matches` are scored and looked up in an index.
 const RANKED_WORDS: usize = 32;
-/// How soon more of the same word stop to count: BM25's k1.
-const SATURATION: f64 = 1.2;
-/// How much a long text is held against a row: BM25's b.
-const BY_LENGTH: f64 = 0.75;
-/// Weights and scores are in such parts of one.
-const PARTS: f64 = 1_000_000.0;
-/// The usual length of a text is in such parts of a word.
-const WORD_PARTS: u32 = 1_000;
-/// That length where nothing is known of the texts.
-const USUAL_LENGTH: u32 = 50 * WORD_PARTS;
+/// Term frequency saturation.
+const BM25_K1: f64 = 1.2;
+/// Strength of the document length normalization.
+const BM25_B: f64 = 0.75;
+/// Fixed-point scale of weights and scores.
+const SCORE_SCALE: f64 = 1_000_000.0;
+/// Fixed-point scale of the average document length in words.
+const LENGTH_SCALE: u32 = 1_000;
+/// Used if there are no statistics.
+const DEFAULT_AVG_LENGTH: u32 = 50 * LENGTH_SCALE;
 
 /// The terms of a `matches` condition that contributes to the score.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SearchTerms {
-    /// Where it looks.
+    /// The searched field.
     pub field: FieldPath,
-    /// The words that count.
+    /// The words that are scored.
     pub words: Vec<String>,
 }
 
-/// What a row has of a [`SearchTerms`].
+/// One row's term frequencies for some [`SearchTerms`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counts {
-    /// All words of its field.
+    /// The number of words in the field.
     pub length: u32,
-    /// How often each that is sought stands there.
+    /// The number of occurrences of each search term.
     pub each: Vec<u32>,
 }
 
 /// Document frequencies of some [`SearchTerms`] over many rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TermStatistics {
-    /// Those that have any words at the field.
+    /// The number of rows with at least one word in the field.
     pub rows: u64,
-    /// All their words.
+    /// The total number of words in these rows.
     pub length: u64,
-    /// How many of them have each word that is sought.
+    /// The number of rows that contain each search term.
     pub each: Vec<u64>,
 }
 
-/// What the words of a [`SearchTerms`] are worth.
+/// The BM25 inputs for some [`SearchTerms`]: average document length, and each term's inverse document frequency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Weights {
-    usual_length: u32,
-    each: Vec<u32>,
+    avg_length: u32,
+    idf: Vec<u32>,
 }
 
-/// The order of a search for words.
+/// Scores rows for a full-text search.
 #[derive(Debug, Clone)]
 pub struct Relevance {
-    sought: Vec<SearchTerms>,
+    terms: Vec<SearchTerms>,
     weights: Vec<Weights>,
     picker: Picker,
 }
 
 impl SearchTerms {
-    /// Those of a condition: all that stand under no `not`, each once.
+    /// The distinct terms of all `matches` in the condition that are not under a `not`.
     pub fn all(condition: &Condition) -> Vec<Self> {
         let mut all = Vec::new();
         Self::collect(condition, &mut all);
@@ -76,13 +76,13 @@ impl SearchTerms {
             _ if all.len() == MAX_MATCHES => {}
             Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| Self::collect(part, all)),
             single => {
-                let new = Self::of(single).filter(|sought| !all.contains(sought));
+                let new = Self::of(single).filter(|terms| !all.contains(terms));
                 all.extend(new);
             }
         }
     }
 
-    /// That of a condition which is one `matches`.
+    /// Returns the terms if the condition is a single `matches`.
     pub fn of(condition: &Condition) -> Option<Self> {
         match condition {
             Condition::Test {
@@ -96,13 +96,13 @@ impl SearchTerms {
         }
     }
 
-    /// What a row has that has this at the field.
+    /// Counts the terms in a field value.
     pub fn count(&self, found: &Found<'_>) -> Counts {
         let (mut length, mut each) = (0_u32, vec![0_u32; self.words.len()]);
         each_word(found, &mut |word| {
             length = length.saturating_add(1);
-            if let Some(place) = self.words.iter().position(|sought| sought == word) {
-                each[place] = each[place].saturating_add(1);
+            if let Some(index) = self.words.iter().position(|term| term == word) {
+                each[index] = each[index].saturating_add(1);
             }
         });
         Counts { length, each }
@@ -110,23 +110,23 @@ impl SearchTerms {
 }
 
 impl Counts {
-    /// Whether the row has all words, and there are some.
+    /// Whether the row contains every term. False if there are no terms.
     pub fn has_all(&self) -> bool {
         !self.each.is_empty() && !self.each.contains(&0)
     }
 }
 
 impl TermStatistics {
-    /// Of no rows.
-    pub fn new(sought: &SearchTerms) -> Self {
+    /// Creates empty statistics.
+    pub fn new(terms: &SearchTerms) -> Self {
         TermStatistics {
             rows: 0,
             length: 0,
-            each: vec![0; sought.words.len()],
+            each: vec![0; terms.words.len()],
         }
     }
 
-    /// Counts one more.
+    /// Adds one row's counts.
     pub fn add(&mut self, counts: &Counts) {
         self.rows += u64::from(counts.length > 0);
         self.length += u64::from(counts.length);
@@ -135,84 +135,81 @@ impl TermStatistics {
         }
     }
 
-    /// The rarer a word, the more it is worth. Of no rows all are worth the same.
+    /// Computes the weights; rarer terms weigh more. Without any rows, all terms weigh the same.
     pub fn weights(&self) -> Weights {
-        let rarity = |with: &u64| {
+        let idf = |with: &u64| {
             let without = self.rows.saturating_sub(*with) as f64;
-            // Also a word that all of many rows have tells those apart that have it more often.
-            (((without + 0.5) / (*with as f64 + 0.5)).ln_1p().max(0.01) * PARTS) as u32
+            // Keep a minimum weight, so that a term found in every row still ranks rows by its frequency.
+            (((without + 0.5) / (*with as f64 + 0.5)).ln_1p().max(0.01) * SCORE_SCALE) as u32
         };
-        let usual = self
+        let average = self
             .length
-            .saturating_mul(u64::from(WORD_PARTS))
+            .saturating_mul(u64::from(LENGTH_SCALE))
             .checked_div(self.rows)
-            .and_then(|usual| usual.try_into().ok());
+            .and_then(|average| average.try_into().ok());
         Weights {
-            usual_length: usual.unwrap_or(USUAL_LENGTH),
-            each: self.each.iter().map(rarity).collect(),
+            avg_length: average.unwrap_or(DEFAULT_AVG_LENGTH),
+            idf: self.each.iter().map(idf).collect(),
         }
     }
 }
 
 impl Weights {
-    /// The score of a text of this length that has each word so often.
-    pub fn score(&self, length: u32, each: &[u32]) -> u64 {
-        let long = f64::from(length) * f64::from(WORD_PARTS) / f64::from(self.usual_length.max(1));
-        let damping = SATURATION * (1.0 - BY_LENGTH + BY_LENGTH * long);
-        let of_word = |(weight, count): (&u32, &u32)| {
+    /// The BM25 score of a document with this length and these term frequencies.
+    pub fn score(&self, length: u32, counts: &[u32]) -> u64 {
+        let relative_length = f64::from(length) * f64::from(LENGTH_SCALE) / f64::from(self.avg_length.max(1));
+        let damping = BM25_K1 * (1.0 - BM25_B + BM25_B * relative_length);
+        let term_score = |(weight, count): (&u32, &u32)| {
             let count = f64::from(*count);
-            (f64::from(*weight) * count * (SATURATION + 1.0) / (count + damping)) as u64
+            (f64::from(*weight) * count * (BM25_K1 + 1.0) / (count + damping)) as u64
         };
-        self.each.iter().zip(each).map(of_word).sum()
+        self.idf.iter().zip(counts).map(term_score).sum()
     }
 }
 
 impl Relevance {
-    /// That of these, with weights for each.
-    pub fn new(sought: Vec<SearchTerms>, weights: Vec<Weights>) -> Self {
+    /// Creates a scorer. `weights` has one entry per entry of `terms`.
+    pub fn new(terms: Vec<SearchTerms>, weights: Vec<Weights>) -> Self {
         Relevance {
-            picker: Picker::new(sought.iter().map(|sought| &sought.field)),
-            sought,
+            picker: Picker::new(terms.iter().map(|terms| &terms.field)),
+            terms,
             weights,
         }
     }
 
-    /// That of a condition where all words are worth the same.
+    /// Creates a scorer in which all of the condition's terms weigh the same.
     pub fn even(condition: &Condition) -> Self {
-        let sought = SearchTerms::all(condition);
-        let weights = sought
-            .iter()
-            .map(|sought| TermStatistics::new(sought).weights())
-            .collect();
-        Relevance::new(sought, weights)
+        let terms = SearchTerms::all(condition);
+        let weights = terms.iter().map(|terms| TermStatistics::new(terms).weights()).collect();
+        Relevance::new(terms, weights)
     }
 
-    /// The same with the weights that a cursor has, and the score of the row that it is behind.
-    pub(crate) fn behind_cursor(mut self, cursor: &Cursor) -> Result<(Self, u64)> {
-        let other = || {
+    /// Restores the weights from a cursor, and also returns the score of the cursor's row.
+    pub(crate) fn resume(mut self, cursor: &Cursor) -> Result<(Self, u64)> {
+        let mismatch = || {
             Error::invalid("the cursor does not belong to this full-text query: use it with the query that returned it")
         };
-        let mut numbers = cursor.numbers().ok_or_else(other)?.into_iter();
-        let score = numbers.next().ok_or_else(other)?;
+        let mut numbers = cursor.ranking_state().ok_or_else(mismatch)?.into_iter();
+        let score = numbers.next().ok_or_else(mismatch)?;
         for weights in &mut self.weights {
-            for weight in std::iter::once(&mut weights.usual_length).chain(&mut weights.each) {
-                *weight = numbers.next().and_then(|it| it.try_into().ok()).ok_or_else(other)?;
+            for weight in std::iter::once(&mut weights.avg_length).chain(&mut weights.idf) {
+                *weight = numbers.next().and_then(|n| n.try_into().ok()).ok_or_else(mismatch)?;
             }
         }
-        numbers.next().map_or(Ok((self, score)), |_| Err(other()))
+        numbers.next().map_or(Ok((self, score)), |_| Err(mismatch()))
     }
 
-    /// The place behind the row of this score and key.
+    /// The cursor after the row with this score and key.
     pub(crate) fn cursor(&self, score: u64, key: &[u8]) -> Cursor {
         let weights = self.weights.iter();
-        let weights = weights.flat_map(|weights| std::iter::once(&weights.usual_length).chain(&weights.each));
+        let weights = weights.flat_map(|weights| std::iter::once(&weights.avg_length).chain(&weights.idf));
         Cursor::ranked(
             std::iter::once(score).chain(weights.map(|weight| u64::from(*weight))),
             key,
         )
     }
 
-    /// The place before all rows: who goes on from there has them in this order.
+    /// A cursor before the first row. A query that resumes from it uses these weights.
     pub fn beginning(&self) -> Cursor {
         self.cursor(u64::MAX, &[])
     }
@@ -222,16 +219,12 @@ impl Relevance {
         &self.weights
     }
 
-    /// The score of a row: the sum over each [`SearchTerms`] whose words it has.
+    /// The score of a row: the sum over all [`SearchTerms`] that the row fully matches.
     pub fn score(&self, value: &[u8]) -> Result<u64> {
         let found = self.picker.pick(value)?;
-        let counts = self
-            .sought
-            .iter()
-            .zip(&found)
-            .map(|(sought, found)| sought.count(found));
-        let met = counts.zip(&self.weights).filter(|(counts, _)| counts.has_all());
-        Ok(met
+        let counts = self.terms.iter().zip(&found).map(|(terms, found)| terms.count(found));
+        let matched = counts.zip(&self.weights).filter(|(counts, _)| counts.has_all());
+        Ok(matched
             .map(|(counts, weights)| weights.score(counts.length, &counts.each))
             .sum())
     }

@@ -1,4 +1,4 @@
-//! Words, and the order of rows by them.
+//! Tokenization and relevance ranking.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -22,7 +22,7 @@ fn row(body: impl serde::Serialize) -> Vec<u8> {
 }
 
 #[test]
-fn words_are_what_people_would_type() {
+fn tokenizer_splits_words_and_folds_case_and_accents() {
     for (text, expected) in [
         ("Rust, tea & HTTP/2!", "rust tea http 2"),
         (
@@ -44,7 +44,7 @@ fn words_are_what_people_would_type() {
 }
 
 #[test]
-fn a_row_matches_that_has_all_words() {
+fn match_requires_all_words() {
     let holds = |words: &str, row: Vec<u8>| matches(words).holds(&row).unwrap();
     assert!(holds("tea RUST tea", row("Rust and tea.")) && holds("rust tea", row(json!(["tea", 7, "rust"]))));
     assert!(holds("\"rust\" -tea* (", row("rust tea")) && holds("京都", row("東京都")));
@@ -55,15 +55,15 @@ fn a_row_matches_that_has_all_words() {
 }
 
 #[test]
-fn an_argument_counts_each_time_that_its_words_are_sought() {
-    let half = [json!("a".repeat(MAX_SOUGHT_BYTES / 2))];
+fn search_size_limit_counts_each_argument_reference() {
+    let half = [json!("a".repeat(MAX_SEARCH_BYTES / 2))];
     let parse = |times| Condition::parse(&vec!["a matches $1"; times].join(" or "), &half);
     assert!(parse(2).is_ok());
     assert!(parse(3).unwrap_err().to_string().contains("fewer words"));
 }
 
 #[test]
-fn an_index_of_words_serves_nothing_else() {
+fn text_index_serves_only_full_text_search() {
     let index: Index = "post.body:TEXT".parse().unwrap();
     assert!(index.is_text() && index.to_string() == "post.body:text");
     let condition: Condition = "post.body = 'tea'".parse().unwrap();
@@ -74,14 +74,14 @@ fn an_index_of_words_serves_nothing_else() {
 }
 
 #[test]
-fn rare_words_many_of_them_and_short_texts_come_first() {
-    let sought = SearchTerms::all(&(matches("rare") | matches("common") | !matches("never")));
-    let census = |with| TermStatistics {
+fn score_favors_rare_terms_repeats_and_short_texts() {
+    let terms = SearchTerms::all(&(matches("rare") | matches("common") | !matches("never")));
+    let statistics = |with| TermStatistics {
         rows: 100,
         length: 300,
         each: vec![with],
     };
-    let relevance = Relevance::new(sought, vec![census(2).weights(), census(90).weights()]);
+    let relevance = Relevance::new(terms, vec![statistics(2).weights(), statistics(90).weights()]);
     let texts = [
         "rare common x",
         "rare x x",
@@ -93,7 +93,7 @@ fn rare_words_many_of_them_and_short_texts_come_first() {
     let scores = texts.map(|text| relevance.score(&row(text)).unwrap());
     assert!(scores.is_sorted_by(|one, next| one > next), "{scores:?}");
 
-    // Who has nothing but a cursor comes to the same places.
+    // The cursor alone is enough to reproduce the ranking.
     let mut find = Find::all(matches("rare") | matches("common"));
     find.after = Some(relevance.beginning().to_string().parse().unwrap());
     let ranking = Ranking::of(&find, Vec::new(), KeyFormat::default()).unwrap();

@@ -10,19 +10,19 @@ use memchr::memmem;
 use super::Scanner;
 use super::masks::{BLOCK, Masks};
 
-/// The bits of an entry in [`FieldFinder::candidates`].
+/// Each name needs one bit in an entry of [`FieldFinder::candidates`].
 const MAX_NAMES: usize = u8::BITS as usize;
-/// Each name takes one substring search, so masks are faster for more.
+/// Each name costs one substring search; with more names, the bit masks are faster.
 const MAX_SEARCHED_NAMES: usize = 3;
 
 /// Finds the same fields in many rows.
 #[derive(Debug, Clone)]
 pub struct FieldFinder {
-    /// With their quotes.
+    /// The field names, including their quotes.
     names: Vec<Vec<u8>>,
     /// For each [`suffix_hash`], one bit per name that has it.
     candidates: Box<[u8; 256]>,
-    /// One per name, or none.
+    /// One substring searcher per name. Empty if the substring search cannot be used.
     searches: Vec<memmem::Finder<'static>>,
 }
 
@@ -42,7 +42,7 @@ impl FieldFinder {
             finder.candidates[suffix_hash(&quoted)?] |= 1 << number;
             finder.names.push(quoted);
         }
-        // No such byte can follow a string, so the quote before it opens one.
+        // Only these bytes can follow a closing quote, so a quote before any other byte opens a string.
         let starts_a_string = |quoted: &Vec<u8>| !b" \t\r\n,:]}".contains(&quoted[1]);
         if finder.names.len() <= MAX_SEARCHED_NAMES && finder.names.iter().all(starts_a_string) {
             finder.searches = Vec::from_iter(finder.names.iter().map(|name| memmem::Finder::new(name).into_owned()));
@@ -50,8 +50,8 @@ impl FieldFinder {
         Some(finder)
     }
 
-    /// Calls `visit` with the number of each name that the row has, and a scanner that stands before its value. Of duplicate fields
-    /// the last one counts.
+    /// Calls `visit` with the index of each name found in the row, and a scanner positioned at its value. The last
+    /// duplicate wins.
     ///
     /// Returns false, without any call, if the row has an escape, and possibly if it has white space before a colon. Use [`super::each_field`] then.
     #[inline]
@@ -68,7 +68,8 @@ impl FieldFinder {
         true
     }
 
-    /// Like [`FieldFinder::find_values`], which has to follow if this returns false: it then finds the same fields, or fails.
+    /// Fast path for rows without nested objects. If it returns false, call [`FieldFinder::find_values`], which
+    /// overwrites any partial result or fails.
     #[inline]
     fn search_flat(&self, row: &[u8], starts: &mut [usize; MAX_NAMES]) -> bool {
         if self.searches.is_empty() || memchr::memchr2(b'{', b'\\', row.get(1..).unwrap_or_default()).is_some() {

@@ -83,7 +83,7 @@ fn classify_portable(block: &[u8; BLOCK]) -> Masks {
 #[cfg(test)]
 proptest::proptest! {
     #[test]
-    fn every_processor_finds_the_same(text in r#"[":{}\[\]a\\]{64}|[":{}a]{64}"#) {
+    fn simd_and_portable_classifiers_agree(text in r#"[":{}\[\]a\\]{64}|[":{}a]{64}"#) {
         let block = text.as_bytes().first_chunk().unwrap();
         proptest::prop_assert_eq!(classify(block), classify_portable(block));
     }

@@ -99,7 +99,7 @@ fn scan_object<'a>(object: &'a [u8], is_row: bool, mut visit: impl FnMut(Text<'a
     scanner.end()
 }
 
-/// A value that was scanned in `document`, without a second UTF-8 validation.
+/// Converts a subslice of `document` to `&str` without validating UTF-8 again.
 #[inline]
 fn substring<'a>(document: &'a str, value: &[u8]) -> &'a str {
     let start = value.as_ptr().addr() - document.as_ptr().addr();

@@ -1,16 +1,16 @@
 //! JSON numbers, and the numeric types that represent them exactly.
 
-/// Up to here a float of 64 bits holds each whole number.
+/// An `f64` represents every integer up to this value exactly.
 pub const EXACT: u64 = 1 << 53;
-/// So many digits tell such floats apart.
+/// Significant digits needed to identify any `f64`.
 const FLOAT_DIGITS: usize = 17;
-/// A float preserves every decimal number of so many digits.
+/// An `f64` preserves every decimal number with up to this many digits.
 pub const PRESERVED_DIGITS: usize = 15;
-/// So many digits fit [`Number::digits`].
+/// Maximum number of digits that cannot overflow [`Number::digits`].
 const SAFE_DIGITS: usize = 19;
-/// The most digits of Parquet's decimals that others read.
+/// Maximum Parquet decimal precision that other readers support.
 pub const DECIMAL_DIGITS: usize = 38;
-const POWERS: [f64; SAFE_DIGITS] = [
+const POWERS_OF_TEN: [f64; SAFE_DIGITS] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
 ];
 
@@ -19,7 +19,7 @@ const POWERS: [f64; SAFE_DIGITS] = [
 pub struct Number<'a> {
     /// The original text.
     pub text: &'a [u8],
-    /// All digits before the exponent as one number, how many they are, and how many of them stand behind the point.
+    /// The mantissa's digits as one integer. It has `count` digits, `decimals` of them after the point.
     digits: u64,
     count: usize,
     decimals: usize,
@@ -27,7 +27,7 @@ pub struct Number<'a> {
 }
 
 impl<'a> Number<'a> {
-    /// The number that some bytes begin with.
+    /// Parses the number at the start of `bytes`.
     #[inline(always)]
     pub fn first(bytes: &'a [u8]) -> Option<Self> {
         let begin = usize::from(bytes.first() == Some(&b'-'));
@@ -55,18 +55,18 @@ impl<'a> Number<'a> {
         })
     }
 
-    /// The number that is all of a text.
+    /// Parses all of `text` as one number.
     pub fn of(text: &'a [u8]) -> Option<Self> {
         Number::first(text).filter(|number| number.text.len() == text.len())
     }
 
-    /// Whether it is written as a whole number. `-0` is none: only floats have it.
+    /// Whether this is an integer literal. `-0` is not, because only a float can represent it.
     #[inline(always)]
     pub fn is_whole(&self) -> bool {
         self.decimals == 0 && !self.has_exponent && self.text != b"-0"
     }
 
-    /// A whole one, if it fits.
+    /// The value, if it is an integer that fits an `i64`.
     #[inline(always)]
     pub fn int(&self) -> Option<i64> {
         let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= SAFE_DIGITS)?;
@@ -76,7 +76,7 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// The same for a decimal.
+    /// The value, if it is an integer of at most [`DECIMAL_DIGITS`] digits.
     pub fn decimal(&self) -> Option<i128> {
         self.parsed().filter(|_| self.count <= DECIMAL_DIGITS)
     }
@@ -87,12 +87,12 @@ impl<'a> Number<'a> {
         if self.has_exponent || self.count > SAFE_DIGITS || self.digits > EXACT {
             return self.parsed();
         }
-        // Both are exact, so the division alone rounds.
-        let size = self.digits as f64 / POWERS[self.decimals];
-        Some(if self.text[0] == b'-' { -size } else { size })
+        // Both operands are exact, so the result is rounded only once.
+        let magnitude = self.digits as f64 / POWERS_OF_TEN[self.decimals];
+        Some(if self.text[0] == b'-' { -magnitude } else { magnitude })
     }
 
-    /// Whether it says no more than a float does.
+    /// Whether the number converts to `f64` without losing digits.
     #[inline(always)]
     pub fn fits_float(&self) -> bool {
         if self.is_whole() {
@@ -131,7 +131,7 @@ fn significant_digits(number: &[u8]) -> Vec<u8> {
     digits
 }
 
-/// Appends the digits that some bytes begin with to a number, and says how many they are: one at least.
+/// Accumulates the leading digits of `bytes` into `number`. Returns their count, or `None` if there are none.
 #[inline(always)]
 fn read_digits(bytes: &[u8], number: &mut u64) -> Option<usize> {
     let mut count = 0;

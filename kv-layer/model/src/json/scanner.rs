@@ -22,7 +22,7 @@ impl<'a> Scanner<'a> {
         Scanner { rest: text }
     }
 
-    /// The next byte that is no space.
+    /// Returns the next byte after any white space, without consuming it.
     #[inline(always)]
     pub fn peek(&mut self) -> Option<u8> {
         loop {
@@ -34,13 +34,13 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Nothing more follows.
+    /// Expects the end of the input.
     #[inline]
     pub fn end(&mut self) -> Option<()> {
         self.peek().is_none().then_some(())
     }
 
-    /// Takes these bytes.
+    /// Consumes exactly these bytes.
     #[inline(always)]
     pub fn word(&mut self, word: &[u8]) -> Option<()> {
         self.peek()?;
@@ -48,14 +48,14 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// Enters an object or a list, and says whether something is in it. An empty one is left again.
+    /// Enters an object or array, and returns whether it has items. An empty one is consumed entirely.
     #[inline(always)]
     pub fn open(&mut self, open: u8, close: u8) -> Option<bool> {
         self.word(&[open])?;
         Some(self.word(&[close]).is_none())
     }
 
-    /// Behind a field or an element: whether another follows. If not, the object or list is left.
+    /// Consumes the comma or closing bracket after an item, and returns whether another item follows.
     #[inline(always)]
     pub fn has_next(&mut self, close: u8) -> Option<bool> {
         let byte = self.peek().filter(|byte| *byte == b',' || *byte == close)?;
@@ -63,20 +63,20 @@ impl<'a> Scanner<'a> {
         Some(byte == b',')
     }
 
-    /// A field's name, and its colon. Tables let control characters pass in the names of the outermost object.
+    /// Consumes a field name and its colon. Tables allow control characters in top-level names.
     #[inline(always)]
     pub fn name(&mut self, is_outermost: bool) -> Option<Text<'a>> {
         let name = self.quoted(is_outermost)?;
         self.word(b":").map(|()| name)
     }
 
-    /// A text.
+    /// Consumes a string.
     #[inline(always)]
     pub fn text(&mut self) -> Option<Text<'a>> {
         self.quoted(false)
     }
 
-    /// A number.
+    /// Consumes a number.
     #[inline(always)]
     pub fn number(&mut self) -> Option<Number<'a>> {
         self.peek()?;
@@ -85,7 +85,7 @@ impl<'a> Scanner<'a> {
         Some(number)
     }
 
-    /// `true` or `false`.
+    /// Consumes `true` or `false`.
     #[inline(always)]
     pub fn bool(&mut self) -> Option<bool> {
         match self.word(b"true") {
@@ -94,14 +94,15 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Takes so many bytes if the next sixteen, the first lowest, have these bits under this mask. It skips no space.
+    /// Consumes `length` bytes if the next 16, read as little-endian and masked, equal `bits`. Does not skip white
+    /// space.
     #[inline(always)]
     pub fn bits(&mut self, bits: u128, mask: u128, length: usize) -> Option<()> {
         let next = u128::from_le_bytes(*self.rest.first_chunk()?);
         (next & mask == bits).then(|| self.rest = &self.rest[length..])
     }
 
-    /// Any value, however deep, as it is written.
+    /// Consumes a value of any depth, and returns its raw text.
     #[inline(always)]
     pub fn value(&mut self) -> Option<&'a [u8]> {
         let (first, begin) = (self.peek()?, self.clone());
@@ -147,14 +148,14 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// What was read since it stood there.
+    /// The input consumed since the position `earlier`.
     #[inline]
     pub fn since(&self, earlier: &Self) -> &'a [u8] {
         &earlier.rest[..earlier.rest.len() - self.rest.len()]
     }
 
     #[inline(always)]
-    fn quoted(&mut self, takes_controls: bool) -> Option<Text<'a>> {
+    fn quoted(&mut self, allow_controls: bool) -> Option<Text<'a>> {
         self.word(b"\"")?;
         let (bytes, mut at, mut is_plain) = (self.rest, 0, true);
         loop {
@@ -166,7 +167,7 @@ impl<'a> Scanner<'a> {
                 }
                 [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
                 [b'\\', b'u', digits @ ..] if digits.get(..4)?.iter().all(u8::is_ascii_hexdigit) => 6,
-                [..b' ', ..] if takes_controls => 1,
+                [..b' ', ..] if allow_controls => 1,
                 _ => return None,
             };
             is_plain = false;
@@ -174,7 +175,8 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Where the next quote, backslash or control character stands, or the end. Eight bytes are looked at in one step.
+/// The position of the next quote, backslash or control character, or the end of the input. Checks eight bytes at a
+/// time.
 #[inline(always)]
 pub(super) fn next_special(bytes: &[u8], start: usize) -> usize {
     let each = |byte: u8| ONES * u64::from(byte);

@@ -1,4 +1,4 @@
-//! The scanner agrees with serde_json, whose results are in saved indexes.
+//! The scanner must agree with serde_json, because saved indexes contain values that serde_json parsed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -86,7 +86,7 @@ fn rows_may_have_control_characters_in_top_level_names_only() {
     assert!(!is_object(b"{\"a\":{\"b\x01\":1}}") && !is_object(b"{\"a\":\"\x01\"}"));
 }
 
-/// Names that look like JSON syntax, or end like each other.
+/// Names that look like JSON syntax, or share a suffix.
 const NAMES: [&str; 8] = ["a", "ba", ",", ":", ":1,", "{", "a long name", "not a long name"];
 
 /// A valid object with duplicate and nested names, and strings that look like syntax.

@@ -8,18 +8,18 @@ use super::{Scanner, is_utf_8};
 /// The contents of a JSON string, still escaped. Its escapes are well formed.
 #[derive(Debug, Clone, Copy)]
 pub struct Text<'a> {
-    written: &'a [u8],
-    /// It has neither escapes nor control characters.
+    raw: &'a [u8],
+    /// Set if the string has neither escapes nor control characters.
     is_plain: bool,
 }
 
 impl<'a> Text<'a> {
     #[inline]
-    pub(super) fn new(written: &'a [u8], is_plain: bool) -> Self {
-        Text { written, is_plain }
+    pub(super) fn new(raw: &'a [u8], is_plain: bool) -> Self {
+        Text { raw, is_plain }
     }
 
-    /// The text that a value is, if it is one.
+    /// Parses a JSON value as a string. Returns `None` for other types.
     pub fn of(value: &'a [u8]) -> Option<Self> {
         Scanner::new(value).text()
     }
@@ -31,10 +31,10 @@ impl<'a> Text<'a> {
         'a: 'r,
     {
         if self.is_plain {
-            return self.written;
+            return self.raw;
         }
         buffer.clear();
-        unescape(self.written, buffer);
+        unescape(self.raw, buffer);
         buffer
     }
 
@@ -50,30 +50,30 @@ impl<'a> Text<'a> {
     /// Like [`Text::read`], but allocates if the string has escapes.
     pub fn to_str(self) -> Option<Cow<'a, str>> {
         if self.is_plain {
-            return str::from_utf8(self.written).ok().map(Cow::Borrowed);
+            return str::from_utf8(self.raw).ok().map(Cow::Borrowed);
         }
-        let mut bytes = Vec::with_capacity(self.written.len());
-        unescape(self.written, &mut bytes);
+        let mut bytes = Vec::with_capacity(self.raw.len());
+        unescape(self.raw, &mut bytes);
         String::from_utf8(bytes).ok().map(Cow::Owned)
     }
 
-    /// Whether it has neither escapes nor control characters.
+    /// Whether the string has neither escapes nor control characters.
     pub fn is_plain(&self) -> bool {
         self.is_plain
     }
 
-    /// Whether it may begin with `_`.
+    /// Whether the string starts with `_`, or with an escape that might decode to it.
     pub fn may_start_with_underscore(&self) -> bool {
-        matches!(self.written, [b'_' | b'\\', ..])
+        matches!(self.raw, [b'_' | b'\\', ..])
     }
 
-    /// Writes it in its quotes.
+    /// Appends the string as JSON, including the quotes.
     #[inline]
     pub fn push_to(&self, out: &mut Vec<u8>) {
         out.push(b'"');
         match self.is_plain {
-            true => out.extend_from_slice(self.written),
-            false => self.written.iter().for_each(|byte| match byte {
+            true => out.extend_from_slice(self.raw),
+            false => self.raw.iter().for_each(|byte| match byte {
                 ..b' ' => escape(*byte, out),
                 _ => out.push(*byte),
             }),
@@ -82,16 +82,16 @@ impl<'a> Text<'a> {
     }
 }
 
-/// Writes a text as JSON.
+/// Appends `text` as a JSON string.
 pub fn push_text(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let mut rest = text.as_bytes();
     loop {
         let (plain, special) = rest.split_at(next_special(rest, 0));
         out.extend_from_slice(plain);
-        let [byte, behind @ ..] = special else { break };
+        let [byte, tail @ ..] = special else { break };
         escape(*byte, out);
-        rest = behind;
+        rest = tail;
     }
     out.push(b'"');
 }
@@ -106,12 +106,12 @@ fn escape(byte: u8, out: &mut Vec<u8>) {
     }
 }
 
-fn unescape(mut written: &[u8], out: &mut Vec<u8>) {
-    while let Some(at) = written.iter().position(|byte| *byte == b'\\') {
-        out.extend_from_slice(&written[..at]);
-        written = &written[at + unescape_first(&written[at..], out)..];
+fn unescape(mut raw: &[u8], out: &mut Vec<u8>) {
+    while let Some(at) = raw.iter().position(|byte| *byte == b'\\') {
+        out.extend_from_slice(&raw[..at]);
+        raw = &raw[at + unescape_first(&raw[at..], out)..];
     }
-    out.extend_from_slice(written);
+    out.extend_from_slice(raw);
 }
 
 /// Decodes the well-formed escape at the start of `bytes`, and returns its length.

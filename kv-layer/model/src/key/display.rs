@@ -7,11 +7,11 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::part::Part;
-use super::{KeyFormat, Kind, canonical};
+use super::{KeyFormat, Kind, parse_canonical};
 use crate::Result;
 
 impl KeyFormat {
-    /// Whether a key that was written by anybody is one.
+    /// Whether a stored key, which any producer may have written, is valid in this format.
     pub fn fits(&self, stored: &[u8]) -> bool {
         match &self.0 {
             Kind::Bytes => true,
@@ -20,7 +20,7 @@ impl KeyFormat {
         }
     }
 
-    /// The bytes that stand for a key in its topic. Refuses what is none.
+    /// Converts a displayed key to its stored form. Fails if the key is invalid.
     pub fn stored<'k>(&self, shown: &'k [u8]) -> Result<Cow<'k, [u8]>> {
         match &self.0 {
             Kind::Integer | Kind::Long => {
@@ -32,7 +32,7 @@ impl KeyFormat {
         }
     }
 
-    /// A key that fits, as it is shown.
+    /// Converts a valid stored key to its displayed form.
     pub fn shown(&self, stored: Bytes) -> Bytes {
         match &self.0 {
             Kind::Integer | Kind::Long => self.number(&stored).map_or(stored, |number| number.to_string().into()),
@@ -45,30 +45,30 @@ impl KeyFormat {
         matches!(self.0, Kind::Integer | Kind::Long)
     }
 
-    /// What puts a key, as it is shown, into its order among others: by the types of its fields, 9 before 10.
+    /// The sort key of a displayed key. It follows the fields' types: 9 sorts before 10.
     pub fn place<'k>(&self, shown: &'k [u8]) -> Cow<'k, [u8]> {
-        let place = match &self.0 {
+        let sort_key = match &self.0 {
             _ if self.is_plain() => None,
             Kind::Integer | Kind::Long => {
-                let number = std::str::from_utf8(shown).ok().and_then(canonical::<i64>);
+                let number = std::str::from_utf8(shown).ok().and_then(parse_canonical::<i64>);
                 number.map(|number| ((number as u64) ^ 1 << 63).to_be_bytes().to_vec())
             }
             _ => self.order(shown).ok(),
         };
-        place.map_or(Cow::Borrowed(shown), Cow::Owned)
+        sort_key.map_or(Cow::Borrowed(shown), Cow::Owned)
     }
 
-    /// What the places begin with of all keys that, as they are shown, begin with `prefix`. Others may have the same.
+    /// The common prefix of the sort keys of all displayed keys that start with `prefix`. Other keys may share it.
     pub fn place_of_prefix(&self, prefix: &[u8]) -> Vec<u8> {
         match &self.0 {
             _ if self.is_plain() => prefix.to_vec(),
-            // 1, 10 and 100 do not lie together.
+            // 1, 10 and 100 share a prefix but are not adjacent in numeric order.
             Kind::Integer | Kind::Long => Vec::new(),
             _ => self.order_of_prefix(prefix),
         }
     }
 
-    /// Whether keys are sorted as they are.
+    /// Whether keys sort by their raw bytes.
     pub fn is_plain(&self) -> bool {
         match &self.0 {
             Kind::Text(parts) => parts[..] == [Part::String],
@@ -78,7 +78,7 @@ impl KeyFormat {
     }
 }
 
-/// Any bytes: what a table has that does not say what its keys are.
+/// Arbitrary bytes, the format of a table without `kv.key`.
 impl Default for KeyFormat {
     fn default() -> Self {
         KeyFormat(Kind::Bytes)
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_told_from_one() {
+    fn validates_and_converts_keys_by_format() {
         for (name, key, fits) in [
             ("bytes", &b"\xff"[..], true),
             ("string", b"\xff", false),
@@ -119,7 +119,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_come_back_and_lie_in_their_order(one in any::<i64>(), other in any::<i64>(), less in 0u32..60) {
+        fn numeric_keys_round_trip_and_sort_numerically(one in any::<i64>(), other in any::<i64>(), less in 0u32..60) {
             let (one, other) = (one >> less, other >> less);
             for name in ["long", "int"] {
                 let format = format(name);
@@ -133,7 +133,7 @@ mod tests {
         }
 
         #[test]
-        fn a_key_lies_where_its_beginning_does(line in "[a/%]{0,3}", number in -200i64..200, cut in 0usize..9) {
+        fn sort_key_starts_with_sort_key_of_prefix(line in "[a/%]{0,3}", number in -200i64..200, cut in 0usize..9) {
             for (name, fields) in [("string/int", &[&*line, &number.to_string()][..]), ("long", &[&number.to_string()])] {
                 let format = format(name);
                 let shown = format.shown(format.join(fields).unwrap().into());

@@ -1,10 +1,9 @@
-//! Keys: what a table's setting `kv.key` says of the bytes that name a row.
+//! Key formats, as configured by a table's `kv.key` setting.
 //!
-//! - One row has one key: a number or UUID is written in one way only (`42`, never `042`), and every other is refused.
-//!   Of times only the zone is fixed; `09:30:00.5Z` and `09:30:00.50Z` are two keys.
-//! - Fields that are joined can be split again, whatever is in them.
-//! - [`KeyFormat::order`] gives bytes that are in the order of the fields' types, and that do not begin with another
-//!   key's.
+//! - Keys are canonical: a number or UUID has one spelling (`42`, never `042`), and others are rejected. For times only
+//!   the zone is fixed, so `09:30:00.5Z` and `09:30:00.50Z` are different keys.
+//! - A composite key can always be split into its fields again.
+//! - [`KeyFormat::order`] returns a prefix-free encoding that sorts by the fields' types.
 
 mod display;
 mod part;
@@ -21,33 +20,32 @@ use part::Part;
 use crate::encode::escape;
 use crate::{Error, Result};
 
-/// The longest key, in bytes.
+/// Maximum key size in bytes.
 pub const KEY_LIMIT: usize = 16 * 1024;
-/// So many characters of a wrong key are shown.
-const SHOWN: usize = 40;
+/// How much of an invalid key an error message quotes.
+const EXCERPT_CHARS: usize = 40;
 const FORMATS: &str =
     "kv.key must be string, int, uuid, time, a combination such as string/int, or integer, long or bytes";
 
-/// What the keys of a table look like. The setting `kv.key`: `string`, `int`, `uuid` or `time`, or several of these as
-/// in `string/int`; or `integer`, `long` or `bytes`.
+/// The format of a table's keys, set by `kv.key`: `string`, `int`, `uuid` or `time`, a combination such as
+/// `string/int`, or `integer`, `long` or `bytes`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyFormat(Kind);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
-    /// Text, with a `/` between fields. One field alone stands as it is; of several, each has `/` as `%2F` and `%` as
-    /// `%25`.
+    /// Text fields separated by `/`. Composite keys escape `/` as `%2F` and `%` as `%25`; a single field is not
+    /// escaped.
     Text(Vec<Part>),
     /// The four bytes of Kafka's IntegerSerializer.
     Integer,
     /// The eight bytes of Kafka's LongSerializer.
     Long,
-    /// Anything.
     Bytes,
 }
 
 impl KeyFormat {
-    /// Refuses a record's key that does not fit, or is too long.
+    /// Fails if a stored key is too long or does not match the format.
     pub fn check(&self, key: &[u8]) -> Result<()> {
         if key.len() > KEY_LIMIT {
             return Err(Error::TooLarge {
@@ -62,7 +60,7 @@ impl KeyFormat {
         }
     }
 
-    /// The key of a row with these fields, each as text: `42` is also how an `integer` is given.
+    /// Builds a stored key from its fields. Each is given as text, even for the binary format `integer`.
     pub fn join(&self, fields: &[&str]) -> Result<Vec<u8>> {
         let (expected, given) = (self.len(), fields.len());
         let [first, ..] = fields else {
@@ -72,8 +70,8 @@ impl KeyFormat {
             bail!("kv.key={self} has {expected} fields, but {given} were given");
         }
         let key = match &self.0 {
-            Kind::Integer => canonical::<i32>(first).map(|number| number.to_be_bytes().to_vec()),
-            Kind::Long => canonical::<i64>(first).map(|number| number.to_be_bytes().to_vec()),
+            Kind::Integer => parse_canonical::<i32>(first).map(|number| number.to_be_bytes().to_vec()),
+            Kind::Long => parse_canonical::<i64>(first).map(|number| number.to_be_bytes().to_vec()),
             Kind::Text(_) if given > 1 => {
                 let fields: Vec<_> = fields
                     .iter()
@@ -88,7 +86,7 @@ impl KeyFormat {
         Ok(key)
     }
 
-    /// The fields of a key, each as text. Only a key of `bytes` that is no text has none.
+    /// Splits a stored key into its fields as text. Fails if the key is invalid, or is a `bytes` key that is not UTF-8.
     pub fn split(&self, key: &[u8]) -> Result<Vec<String>> {
         self.check(key)?;
         Ok(match &self.0 {
@@ -98,7 +96,7 @@ impl KeyFormat {
         })
     }
 
-    /// Bytes that are less than another key's if the key comes first by the types of its fields: 9 before 10.
+    /// Encodes a stored key so that byte order follows the fields' types: 9 sorts before 10.
     pub fn order(&self, key: &[u8]) -> Result<Vec<u8>> {
         self.check(key)?;
         let mut bytes = Vec::with_capacity(key.len() + 2);
@@ -108,9 +106,9 @@ impl KeyFormat {
                 parts
                     .iter()
                     .zip(&fields)
-                    .for_each(|(part, field)| part.order(field, &mut bytes));
+                    .for_each(|(part, field)| part.encode(field, &mut bytes));
             }
-            Kind::Integer | Kind::Long => signed_order(key, &mut bytes),
+            Kind::Integer | Kind::Long => encode_signed(key, &mut bytes),
             Kind::Bytes => {
                 escape(key, &mut bytes);
                 bytes.extend_from_slice(&[0, 1]);
@@ -119,17 +117,17 @@ impl KeyFormat {
         Ok(bytes)
     }
 
-    /// What the bytes of [`KeyFormat::order`] begin with for every key that begins with `prefix`. Other keys may have
-    /// the same, so look at the keys, too.
+    /// The common prefix of [`KeyFormat::order`] for all keys that start with `prefix`. Other keys may share it, so the
+    /// caller must still check each key.
     pub fn order_of_prefix(&self, prefix: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
         match &self.0 {
             Kind::Text(parts) => {
                 // A prefix may end in the middle of a character.
                 let text = prefix.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-                prefix_order(parts, text, &mut bytes);
+                encode_prefix(parts, text, &mut bytes);
             }
-            Kind::Integer | Kind::Long => signed_order(prefix, &mut bytes),
+            Kind::Integer | Kind::Long => encode_signed(prefix, &mut bytes),
             Kind::Bytes => escape(prefix, &mut bytes),
         }
         bytes
@@ -144,7 +142,7 @@ impl KeyFormat {
         }
     }
 
-    /// The fields of a text key, each of which fits its part.
+    /// Splits a text key and validates each field.
     fn fields<'k>(&self, parts: &[Part], key: &'k [u8]) -> Result<Vec<Cow<'k, str>>> {
         let text = self.text(key)?;
         let fields: Vec<_> = if let [_] = parts {
@@ -156,7 +154,7 @@ impl KeyFormat {
         if fields.len() != parts.len() {
             return Err(self.invalid_key(key, &format!("{} fields separated by '/'", parts.len())));
         }
-        match parts.iter().zip(&fields).find(|(part, field)| !part.fits(field)) {
+        match parts.iter().zip(&fields).find(|(part, field)| !part.is_valid(field)) {
             Some((part, _)) => Err(self.invalid_key(key, part.example())),
             None => Ok(fields),
         }
@@ -178,8 +176,8 @@ impl KeyFormat {
     }
 
     fn invalid_key(&self, key: &[u8], expected: &str) -> Error {
-        let text = String::from_utf8_lossy(&key[..key.len().min(4 * SHOWN)]);
-        let shown: String = text.chars().take(SHOWN).collect();
+        let text = String::from_utf8_lossy(&key[..key.len().min(4 * EXCERPT_CHARS)]);
+        let shown: String = text.chars().take(EXCERPT_CHARS).collect();
         let more = if shown.len() < key.len() { "…" } else { "" };
         Error::invalid(format!(
             "key '{shown}{more}' does not match kv.key={self}: expected {expected}"
@@ -187,12 +185,13 @@ impl KeyFormat {
     }
 }
 
-fn canonical<N: FromStr + ToString>(text: &str) -> Option<N> {
+fn parse_canonical<N: FromStr + ToString>(text: &str) -> Option<N> {
     text.parse().ok().filter(|number: &N| number.to_string() == text)
 }
 
-/// The bytes of a signed number, or its first ones, with negative numbers before the others.
-fn signed_order(number: &[u8], bytes: &mut Vec<u8>) {
+/// Appends a big-endian signed integer, or a prefix of one, with the sign bit flipped so that negative numbers sort
+/// first.
+fn encode_signed(number: &[u8], bytes: &mut Vec<u8>) {
     if let [first, rest @ ..] = number {
         bytes.push(first ^ 0x80);
         bytes.extend_from_slice(rest);
@@ -215,9 +214,9 @@ fn unescape(field: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(text))
 }
 
-fn prefix_order(parts: &[Part], prefix: &str, bytes: &mut Vec<u8>) {
+fn encode_prefix(parts: &[Part], prefix: &str, bytes: &mut Vec<u8>) {
     if let [part] = parts {
-        return part.order_of_prefix(prefix, bytes);
+        return part.encode_prefix(prefix, bytes);
     }
     let mut fields = prefix.split('/').peekable();
     for part in parts {
@@ -225,13 +224,13 @@ fn prefix_order(parts: &[Part], prefix: &str, bytes: &mut Vec<u8>) {
             return;
         };
         if fields.peek().is_none() {
-            // The last field may go on, and may have been cut within `%2F`.
+            // The last field may be incomplete, and may end in the middle of `%2F`.
             let field = field.strip_suffix("%2").or(field.strip_suffix('%')).unwrap_or(field);
-            return part.order_of_prefix(&unescape(field).unwrap_or_default(), bytes);
+            return part.encode_prefix(&unescape(field).unwrap_or_default(), bytes);
         }
-        match unescape(field).filter(|field| part.fits(field)) {
-            Some(field) => part.order(&field, bytes),
-            // No key begins so.
+        match unescape(field).filter(|field| part.is_valid(field)) {
+            Some(field) => part.encode(&field, bytes),
+            // No valid key has this prefix.
             None => return,
         }
     }
@@ -260,7 +259,7 @@ impl FromStr for KeyFormat {
             "long" => Kind::Long,
             "bytes" => Kind::Bytes,
             _ => {
-                let parts: Option<Vec<_>> = text.split('/').map(Part::named).collect();
+                let parts: Option<Vec<_>> = text.split('/').map(Part::from_name).collect();
                 Kind::Text(parts.ok_or_else(|| Error::invalid(format!("{FORMATS}, not '{text}'")))?)
             }
         }))

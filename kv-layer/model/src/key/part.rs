@@ -1,14 +1,13 @@
-//! One field of a text key: how it is written, and the bytes that put it in order.
+//! Validation and order-preserving encoding of one field of a text key.
 
-use super::canonical;
+use super::parse_canonical;
 use crate::encode::escape;
 
-/// What one field of a text key is.
+/// The type of one field of a text key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
-    /// Any text.
     String,
-    /// A whole number of an `i64` or `u64`, in decimal digits.
+    /// An `i64` or `u64` in decimal.
     Int,
     /// A UUID in lower case with hyphens.
     Uuid,
@@ -19,7 +18,7 @@ pub(super) enum Part {
 const PARTS: [Part; 4] = [Part::String, Part::Int, Part::Uuid, Part::Time];
 
 impl Part {
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         PARTS.into_iter().find(|part| part.name() == name)
     }
 
@@ -32,7 +31,7 @@ impl Part {
         }
     }
 
-    /// What is expected, for messages.
+    /// Describes the expected format for error messages.
     pub(super) fn example(self) -> &'static str {
         match self {
             Part::String => "a string",
@@ -42,30 +41,30 @@ impl Part {
         }
     }
 
-    pub(super) fn fits(self, field: &str) -> bool {
+    pub(super) fn is_valid(self, field: &str) -> bool {
         match self {
             Part::String => true,
-            Part::Int => int(field).is_some(),
+            Part::Int => parse_int(field).is_some(),
             Part::Uuid => is_uuid(field.as_bytes()),
             Part::Time => is_time(field),
         }
     }
 
-    /// Appends the bytes of a field that fits. They do not begin with those of another.
-    pub(super) fn order(self, field: &str, bytes: &mut Vec<u8>) {
+    /// Appends the order-preserving, prefix-free encoding of a valid field.
+    pub(super) fn encode(self, field: &str, bytes: &mut Vec<u8>) {
         match self {
             Part::String => {
                 escape(field.as_bytes(), bytes);
                 bytes.extend_from_slice(&[0, 1]);
             }
             Part::Int => {
-                let number = int(field).unwrap_or_default();
+                let number = parse_int(field).unwrap_or_default();
                 bytes.push(u8::from(number >= 0));
-                // Of negative numbers too the low 64 bits are in order.
+                // In two's complement, the low 64 bits also order negative numbers correctly.
                 bytes.extend_from_slice(&(number as u64).to_be_bytes());
             }
-            Part::Uuid => hex(field, bytes),
-            // Without the Z a shorter fraction comes first, as it must. The 00 ends it.
+            Part::Uuid => decode_hex(field, bytes),
+            // Replace the Z with a 00 terminator, so that a shorter fraction sorts first.
             Part::Time => {
                 bytes.extend_from_slice(field.trim_end_matches('Z').as_bytes());
                 bytes.push(0);
@@ -73,32 +72,32 @@ impl Part {
         }
     }
 
-    /// Appends what [`Part::order`] begins with for every field that begins with `prefix`.
-    pub(super) fn order_of_prefix(self, prefix: &str, bytes: &mut Vec<u8>) {
+    /// Appends the common prefix of [`Part::encode`] for all fields that start with `prefix`.
+    pub(super) fn encode_prefix(self, prefix: &str, bytes: &mut Vec<u8>) {
         match self {
             Part::String => escape(prefix.as_bytes(), bytes),
-            // 1, 10 and 100 do not lie together.
+            // 1, 10 and 100 share a prefix but are not adjacent in numeric order.
             Part::Int => {}
-            Part::Uuid => hex(prefix, bytes),
+            Part::Uuid => decode_hex(prefix, bytes),
             Part::Time => bytes.extend_from_slice(prefix.trim_end_matches('Z').as_bytes()),
         }
     }
 }
 
-fn int(field: &str) -> Option<i128> {
-    canonical::<i128>(field).filter(|number| (i64::MIN.into()..=u64::MAX.into()).contains(number))
+fn parse_int(field: &str) -> Option<i128> {
+    parse_canonical::<i128>(field).filter(|number| (i64::MIN.into()..=u64::MAX.into()).contains(number))
 }
 
 fn is_uuid(field: &[u8]) -> bool {
     field.len() == 36
-        && field.iter().enumerate().all(|(place, byte)| match place {
+        && field.iter().enumerate().all(|(index, byte)| match index {
             8 | 13 | 18 | 23 => *byte == b'-',
             _ => matches!(byte, b'0'..=b'9' | b'a'..=b'f'),
         })
 }
 
-/// Appends a byte for each two hexadecimal digits, whatever stands between them.
-fn hex(text: &str, bytes: &mut Vec<u8>) {
+/// Decodes pairs of hex digits, ignoring all other characters.
+fn decode_hex(text: &str, bytes: &mut Vec<u8>) {
     let digits: Vec<_> = text.chars().filter_map(|char| char.to_digit(16)).collect();
     bytes.extend(
         digits
@@ -118,12 +117,12 @@ fn is_time(field: &str) -> bool {
     };
     let (clock, fraction) = time.split_once('.').unwrap_or((time, "0"));
     let fraction_fits = (1..=9).contains(&fraction.len()) && fraction.bytes().all(|byte| byte.is_ascii_digit());
-    let clock_fits = matches!(numbers(clock, ':', [2, 2, 2]), Some([0..24, 0..60, 0..60]));
+    let clock_fits = matches!(parse_triple(clock, ':', [2, 2, 2]), Some([0..24, 0..60, 0..60]));
     is_date(date) && clock_fits && fraction_fits
 }
 
 fn is_date(date: &str) -> bool {
-    let Some([year, month, day]) = numbers(date, '-', [4, 2, 2]) else {
+    let Some([year, month, day]) = parse_triple(date, '-', [4, 2, 2]) else {
         return false;
     };
     let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
@@ -137,10 +136,10 @@ fn is_date(date: &str) -> bool {
     (1..=days).contains(&day)
 }
 
-/// Three numbers with so many digits each.
-fn numbers(text: &str, between: char, digits: [usize; 3]) -> Option<[u32; 3]> {
+/// Parses three numbers with the given digit counts.
+fn parse_triple(text: &str, separator: char, digits: [usize; 3]) -> Option<[u32; 3]> {
     let mut numbers = [0; 3];
-    let mut fields = text.split(between);
+    let mut fields = text.split(separator);
     for (number, digits) in numbers.iter_mut().zip(digits) {
         let field = fields.next()?;
         if field.len() != digits || !field.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -7,7 +7,7 @@ fn format(text: &str) -> KeyFormat {
 }
 
 #[test]
-fn formats_are_read_as_they_are_written() {
+fn key_formats_round_trip_through_text() {
     for text in [
         "string",
         "int",
@@ -39,7 +39,7 @@ fn formats_are_read_as_they_are_written() {
 }
 
 #[test]
-fn a_value_is_written_in_one_way() {
+fn accepts_only_canonical_keys() {
     let uuid = "0f8fad5b-d9cb-469f-a165-70867728950e";
     for (kind, fit, invalid_key) in [
         ("string", vec!["", "a/b%", "größe"], vec![]),
@@ -145,7 +145,7 @@ fn fields_are_joined_and_split() {
 }
 
 #[test]
-fn times_are_in_order() {
+fn time_keys_sort_chronologically() {
     let times = [
         "2025-12-31T23:59:59.999Z",
         "2026-01-01",
@@ -163,7 +163,7 @@ fn times_are_in_order() {
 
 proptest! {
     #[test]
-    fn the_order_of_bytes_is_that_of_the_fields(
+    fn composite_keys_sort_by_typed_fields(
         one in ("[\u{0}\u{1}/%a]{0,3}", -200_i64..200, any::<u128>()),
         other in ("[\u{0}\u{1}/%a]{0,3}", -200_i64..200, any::<u128>()),
     ) {
@@ -180,7 +180,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_are_in_order(a: i64, b: i64, c: i32, d: i32, e: u64) {
+    fn numeric_keys_sort_numerically(a: i64, b: i64, c: i32, d: i32, e: u64) {
         let order = |kind: &str, number: String| {
             let format = format(kind);
             format.order(&format.join(&[&number]).unwrap()).unwrap()
@@ -192,7 +192,7 @@ proptest! {
     }
 
     #[test]
-    fn keys_with_a_prefix_lie_together(text in "[\u{0}/%aä]{0,4}", number: i64, length in 0_usize..40) {
+    fn encoded_key_starts_with_encoded_prefix(text in "[\u{0}/%aä]{0,4}", number: i64, length in 0_usize..40) {
         let number = number.to_string();
         let date = "2026-05-01T09:30:00.5Z";
         let uuid = "0f8fad5b-d9cb-469f-a165-70867728950e";
@@ -214,7 +214,7 @@ proptest! {
     }
 
     #[test]
-    fn no_key_panics(key in prop::collection::vec(any::<u8>(), 0..40)) {
+    fn arbitrary_keys_never_panic(key in prop::collection::vec(any::<u8>(), 0..40)) {
         for kind in ["string", "int", "uuid", "time", "integer", "long", "bytes", "string/int", "time/uuid"] {
             let format = format(kind);
             prop_assert_eq!(format.check(&key).is_ok(), format.order(&key).is_ok());

@@ -3,7 +3,7 @@ use std::io::{self, Read};
 use super::{Beginning, Encoding, TextReader, Utf16Decoder};
 
 #[test]
-fn a_mark_says_the_encoding() {
+fn detects_encoding_from_first_bytes() {
     let of = |bytes: &[u8]| {
         let beginning = Beginning::of(bytes);
         (beginning.encoding, beginning.mark)
@@ -27,7 +27,7 @@ fn a_mark_says_the_encoding() {
 }
 
 #[test]
-fn utf_16_is_read_in_pieces_of_any_size() {
+fn decodes_utf_16_in_chunks_of_any_size() {
     let text = "a=é\r\n😀\u{feff}z";
     let low_first: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let high_first: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -42,16 +42,16 @@ fn utf_16_is_read_in_pieces_of_any_size() {
 }
 
 #[test]
-fn half_a_character_at_the_end_is_told() {
+fn truncated_input_yields_replacement_character() {
     let mut decoder = Utf16Decoder::new(Encoding::Utf16Le);
     assert_eq!(decoder.decode(b"a\0b"), "a");
     assert_eq!(decoder.finish(), "\u{fffd}");
 }
 
-/// Gives one byte at a time, and is interrupted before each.
-struct Drip<'a>(&'a [u8], bool);
+/// Returns one byte per read, and `Interrupted` before each.
+struct OneByteReader<'a>(&'a [u8], bool);
 
-impl Read for Drip<'_> {
+impl Read for OneByteReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.1 = !self.1;
         if self.1 {
@@ -63,11 +63,13 @@ impl Read for Drip<'_> {
 }
 
 #[test]
-fn a_reader_gives_the_text_without_its_mark() {
+fn reader_strips_bom_and_converts_utf_16() {
     let read = |bytes: &[u8]| {
         let mut texts = [Vec::new(), Vec::new()];
         TextReader::new(bytes).read_to_end(&mut texts[0]).unwrap();
-        TextReader::new(Drip(bytes, false)).read_to_end(&mut texts[1]).unwrap();
+        TextReader::new(OneByteReader(bytes, false))
+            .read_to_end(&mut texts[1])
+            .unwrap();
         assert_eq!(texts[0], texts[1]);
         texts[0].clone()
     };

@@ -1,6 +1,6 @@
 //! A seeded simulation of the real mapping, folding, checkpoint and tombstone decisions, and tests of single rules.
 //!
-//! `WEIR_VIEW_SEEDS` sets the number of histories. A failure names its seed; `WEIR_VIEW_SEED` runs that one alone.
+//! `WEIR_VIEW_SEEDS` sets the number of simulation runs. A failure prints its seed; `WEIR_VIEW_SEED` replays it.
 
 mod oracle;
 mod rules;
@@ -9,22 +9,22 @@ mod view;
 mod world;
 
 use crate::planted::{PLANTED, PlantedBug};
-use view::ShellBug;
+use view::DriverBug;
 
 #[derive(Debug, Clone, Copy)]
 enum Bug {
-    InDecision(PlantedBug),
-    InShell(ShellBug),
+    InLogic(PlantedBug),
+    InDriver(DriverBug),
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect(variable))
 }
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<world::Coverage, String> {
     let (decision, shell) = match bug {
-        Some(Bug::InDecision(bug)) => (Some(bug), None),
-        Some(Bug::InShell(bug)) => (None, Some(bug)),
+        Some(Bug::InLogic(bug)) => (Some(bug), None),
+        Some(Bug::InDriver(bug)) => (None, Some(bug)),
         None => (None, None),
     };
     PLANTED.set(decision);
@@ -35,7 +35,8 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<world::Coverage, String> {
 
 #[test]
 fn views_equal_their_definition_at_every_commit() {
-    let seeds = number("WEIR_VIEW_SEED").map_or(0..number("WEIR_VIEW_SEEDS").unwrap_or(120), |seed| seed..seed + 1);
+    let seeds =
+        env_number("WEIR_VIEW_SEED").map_or(0..env_number("WEIR_VIEW_SEEDS").unwrap_or(120), |seed| seed..seed + 1);
     let mut total = world::Coverage::default();
     for seed in seeds.clone() {
         total += run(seed, None).unwrap_or_else(|problem| panic!("WEIR_VIEW_SEED={seed}: {problem}"));
@@ -45,32 +46,32 @@ fn views_equal_their_definition_at_every_commit() {
     assert!(seeds.count() < 100 || !counts.contains(&0), "{total:?}");
 }
 
-/// If a change makes a seed stale, the failure names a new one.
+/// If a seed no longer triggers its bug, the failure message suggests one that does.
 #[test]
 fn planted_bugs_are_caught() {
-    use Bug::{InDecision, InShell};
+    use Bug::{InDriver, InLogic};
     let seeds = [
-        (InShell(ShellBug::CheckpointInOwnBatch), 0),
-        (InShell(ShellBug::NoEpochCheck), 0),
-        (InShell(ShellBug::NoEndCheck), 0),
-        (InShell(ShellBug::CheckpointReadTooEarly), 0),
-        (InShell(ShellBug::FoldOverCommittedRows), 0),
-        (InShell(ShellBug::AbortedApplied), 0),
-        (InShell(ShellBug::MinOffsetOnUncommitted), 0),
-        (InDecision(PlantedBug::ReadPastHighWatermark), 0),
-        (InDecision(PlantedBug::ReadPastLastStable), 0),
-        (InDecision(PlantedBug::RetentionGapSkipped), 30),
-        (InDecision(PlantedBug::CompactionGapSkipped), 1063),
-        (InDecision(PlantedBug::ArrivalOrderWins), 0),
-        (InDecision(PlantedBug::TimestampsDecideWithinPartition), 4),
-        (InDecision(PlantedBug::StoredTimestampFalls), 24),
-        (InDecision(PlantedBug::NoTombstoneForAbsentRow), 4),
-        (InDecision(PlantedBug::FilterSkips), 0),
-        (InDecision(PlantedBug::CleanerIgnoresCaughtUpTime), 22),
-        (InDecision(PlantedBug::CleanerDropsLastCheckpoint), 13),
-        (InDecision(PlantedBug::CaughtUpByLastStable), 22),
-        (InDecision(PlantedBug::HorizonFromLeaderClock), 1),
-        (InDecision(PlantedBug::CutOutput), 0),
+        (InDriver(DriverBug::CheckpointInOwnBatch), 0),
+        (InDriver(DriverBug::NoEpochCheck), 0),
+        (InDriver(DriverBug::NoEndCheck), 0),
+        (InDriver(DriverBug::CheckpointReadTooEarly), 0),
+        (InDriver(DriverBug::FoldOverCommittedRows), 0),
+        (InDriver(DriverBug::AbortedApplied), 0),
+        (InDriver(DriverBug::MinOffsetOnUncommitted), 0),
+        (InLogic(PlantedBug::ReadPastHighWatermark), 0),
+        (InLogic(PlantedBug::ReadPastLastStable), 0),
+        (InLogic(PlantedBug::RetentionGapSkipped), 30),
+        (InLogic(PlantedBug::CompactionGapSkipped), 1063),
+        (InLogic(PlantedBug::ArrivalOrderWins), 0),
+        (InLogic(PlantedBug::TimestampsDecideWithinPartition), 4),
+        (InLogic(PlantedBug::StoredTimestampFalls), 24),
+        (InLogic(PlantedBug::NoTombstoneForAbsentRow), 4),
+        (InLogic(PlantedBug::FilterSkips), 0),
+        (InLogic(PlantedBug::CleanerIgnoresCaughtUpTime), 22),
+        (InLogic(PlantedBug::CleanerDropsLastCheckpoint), 13),
+        (InLogic(PlantedBug::CaughtUpByLastStable), 22),
+        (InLogic(PlantedBug::HorizonFromLeaderClock), 1),
+        (InLogic(PlantedBug::CutOutput), 0),
     ];
     let missed = seeds
         .into_iter()

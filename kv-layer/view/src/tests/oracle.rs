@@ -11,16 +11,19 @@ use crate::Checkpoint;
 pub(super) const MIN_NUMBER: i64 = 20;
 pub(super) const WINDOW_MS: i64 = 1_000;
 
-fn read<'a>(sources: &'a [SourceLog], checkpoint: &'a Checkpoint) -> impl Iterator<Item = (i32, &'a Entry)> {
+fn consumed_records<'a>(
+    sources: &'a [SourceLog],
+    checkpoint: &'a Checkpoint,
+) -> impl Iterator<Item = (i32, &'a Entry)> {
     (0..).zip(sources).flat_map(|(partition, log)| {
         let visible = log.visible(checkpoint.next_offset(partition) as usize);
         visible.map(move |(_, entry)| (partition, entry))
     })
 }
 
-/// The row of a key: the last record of the partition with its highest timestamp.
+/// A key's expected row: its last record in the partition that has its highest timestamp.
 pub(super) fn latest(sources: &[SourceLog], checkpoint: &Checkpoint, key: u8) -> Option<Value> {
-    let records = || read(sources, checkpoint).filter(|(_, entry)| entry.key == key);
+    let records = || consumed_records(sources, checkpoint).filter(|(_, entry)| entry.key == key);
     let (_, winner) = records().map(|(partition, entry)| (entry.timestamp, partition)).max()?;
     match records()
         .filter(|(partition, _)| *partition == winner)
@@ -36,7 +39,7 @@ pub(super) fn latest(sources: &[SourceLog], checkpoint: &Checkpoint, key: u8) ->
 /// The count and sum of each window that has not expired, by row key.
 pub(super) fn windows(sources: &[SourceLog], checkpoint: &Checkpoint) -> BTreeMap<String, (i64, i64)> {
     let mut windows = BTreeMap::<String, (i64, i64)>::new();
-    for (_, entry) in read(sources, checkpoint) {
+    for (_, entry) in consumed_records(sources, checkpoint) {
         let start_ms = entry.timestamp / WINDOW_MS * WINDOW_MS;
         if let Content::Number(n @ MIN_NUMBER..) = entry.content
             && Some(start_ms + WINDOW_MS) > checkpoint.horizon_ms
@@ -50,5 +53,7 @@ pub(super) fn windows(sources: &[SourceLog], checkpoint: &Checkpoint) -> BTreeMa
 }
 
 pub(super) fn count(sources: &[SourceLog], checkpoint: &Checkpoint, is_counted: impl Fn(&Entry) -> bool) -> u64 {
-    read(sources, checkpoint).filter(|(_, entry)| is_counted(entry)).count() as u64
+    consumed_records(sources, checkpoint)
+        .filter(|(_, entry)| is_counted(entry))
+        .count() as u64
 }

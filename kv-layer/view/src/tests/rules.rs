@@ -1,4 +1,4 @@
-//! Rules that the simulation does not reach, on a view with one partition and a source with one.
+//! Cases that the simulation does not cover, with a single-partition source and view.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{
     SourceRecord, State, Writer, decode_shares, encode_shares,
 };
 
-struct Rig {
+struct Fixture {
     mapper: Mapper,
     state: State,
     rows: BTreeMap<Bytes, Bytes>,
@@ -26,10 +26,10 @@ fn parse(fields: &str) -> Result<Definition, String> {
     Definition::parse(&format!(r#"{{"version":1,"source":"t",{fields}}}"#)).map_err(|it| it.to_string())
 }
 
-impl Rig {
+impl Fixture {
     fn new(fields: &str) -> Self {
         let definition = parse(fields).unwrap();
-        Rig {
+        Fixture {
             state: State::new(definition.is_aggregate(), 0),
             mapper: Mapper::new(definition, KeyFormat::default(), 1).unwrap(),
             rows: BTreeMap::new(),
@@ -103,7 +103,7 @@ impl Rig {
 }
 
 #[test]
-fn contradictory_definitions_are_refused() {
+fn rejects_contradictory_definitions() {
     for (fields, reason) in [
         (r#""format":"bytes","where":"n = 1""#, "no fields"),
         (r#""key":["a"],"sum":["n"]"#, "omit --key"),
@@ -142,7 +142,7 @@ fn the_key_type_must_fit_the_key_fields() {
 }
 
 #[test]
-fn long_numbers_are_different_keys() {
+fn high_precision_numbers_remain_distinct_keys() {
     let ids = [
         "0.10000000000000000001",
         "0.1",
@@ -151,14 +151,14 @@ fn long_numbers_are_different_keys() {
         "18446744073709551615",
     ];
     let records = ids.map(|id| format!(r#"={{"d":{{"id":{id}}}}}"#));
-    let rows = Rig::new(r#""key":["d.id"]"#).feed(&records.each_ref().map(String::as_str));
+    let rows = Fixture::new(r#""key":["d.id"]"#).feed(&records.each_ref().map(String::as_str));
     let keys: std::collections::BTreeSet<_> = rows.iter().map(|row| row.split_once('=').unwrap().0).collect();
     assert_eq!(keys, ids.into());
 }
 
 #[test]
 fn fields_of_the_value_form_a_key() {
-    let mut rig = Rig::new(r#""key":["d.id","n"],"where":"on = true""#);
+    let mut rig = Fixture::new(r#""key":["d.id","n"],"where":"on = true""#);
     let on = r#"{"d":{"id":"a/b"},"n":1.0,"on":true}"#;
     let rows = rig.feed(&[&format!("={on}"), r#"={"on":false}"#, r#"={"on":true}"#, "x="]);
     assert_eq!(rows, [format!("a%2Fb/1={on}")]);
@@ -177,7 +177,7 @@ fn fields_of_the_value_form_a_key() {
 
 #[test]
 fn sums_are_exact_across_batches() {
-    let mut rig = Rig::new(r#""sum":["i","f","none"],"max":["i"]"#);
+    let mut rig = Fixture::new(r#""sum":["i","f","none"],"max":["i"]"#);
     rig.feed(&[
         r#"={"i":18446744073709551615,"f":1e100}"#,
         r#"={"i":18446744073709551615,"f":0.5}"#,
@@ -189,8 +189,8 @@ fn sums_are_exact_across_batches() {
 }
 
 #[test]
-fn a_window_is_deleted_once_and_stays_deleted() {
-    let mut rig = Rig::new(r#""window_ms":1000,"retain_ms":500,"time_field":"t""#);
+fn expired_window_is_not_recreated_by_late_record() {
+    let mut rig = Fixture::new(r#""window_ms":1000,"retain_ms":500,"time_field":"t""#);
     assert_eq!(rig.feed(&[r#"={"t":999}"#, r#"={"t":1000}"#]).len(), 2);
     rig.now_ms = 1_499;
     assert_eq!(rig.feed(&[]).len(), 2);
@@ -206,8 +206,8 @@ fn a_window_is_deleted_once_and_stays_deleted() {
 }
 
 #[test]
-fn debezium_placeholders_are_filled_before_the_filter_and_a_truncate_stops() {
-    let mut rig = Rig::new(r#""unwrap":"debezium","where":"text != 'hidden'""#);
+fn fills_debezium_placeholders_and_stops_on_truncate() {
+    let mut rig = Fixture::new(r#""unwrap":"debezium","where":"text != 'hidden'""#);
     let event =
         |id: u8, n: u8, text: &str| format!(r#"{{"id":{id}}}={{"op":"u","after":{{"n":{n},"text":"{text}"}}}}"#);
     rig.feed(&[&event(1, 1, "long")]);
@@ -229,8 +229,8 @@ fn debezium_placeholders_are_filled_before_the_filter_and_a_truncate_stops() {
 }
 
 #[test]
-fn resuming_accepts_one_loss_and_not_the_next() {
-    let mut rig = Rig::new(r#""format":"bytes""#);
+fn resume_skips_current_data_loss_but_stops_on_next() {
+    let mut rig = Fixture::new(r#""format":"bytes""#);
     rig.feed(&["a=1"]);
     rig.start = 2;
     assert_eq!(rig.feed(&["b=2", "c=3"]), ["a=1"]);
@@ -252,14 +252,14 @@ fn resuming_accepts_one_loss_and_not_the_next() {
 }
 
 #[test]
-fn an_unavailable_registry_skips_nothing() {
+fn unavailable_registry_pauses_instead_of_skipping() {
     let record = SourceRecord {
         offset: 0,
         timestamp: 0,
         key: Some(b"k"),
         value: Some(b"\0\0\0\0\x01"),
     };
-    let mapped = Rig::new(r#""format":"schema""#).mapper.map(
+    let mapped = Fixture::new(r#""format":"schema""#).mapper.map(
         &record,
         &|_| Err(DecodeError::Unavailable("down".into())),
         &mut MappedBatch::new(0..1, 0, false),
@@ -268,8 +268,8 @@ fn an_unavailable_registry_skips_nothing() {
 }
 
 #[test]
-fn shares_survive_the_wire_and_cut_responses_are_errors() {
-    let mut rig = Rig::new(r#""format":"json""#);
+fn shares_round_trip_and_truncated_responses_fail() {
+    let mut rig = Fixture::new(r#""format":"json""#);
     rig.log = ["a={}", "b=", "c=oops"].map(str::to_owned).into();
     let shares = [Err("no leader".to_owned()), Ok(rig.share(Position::EARLIEST))];
     let bytes = encode_shares(&shares);

@@ -22,7 +22,8 @@ pub(super) struct Entry {
     pub(super) is_compacted_away: bool,
 }
 
-/// Entries stay after retention and compaction, for the oracle. At most one transaction is open.
+/// Keeps the entries that retention and compaction remove, because the oracle needs them. At most one transaction is
+/// open.
 #[derive(Debug, Default)]
 pub(super) struct SourceLog {
     pub(super) entries: Vec<Entry>,

@@ -9,9 +9,9 @@ use crate::{CHECKPOINT_KEY, Checkpoint, FoldContext, Mapper, Share, State, ViewR
 /// The view's `delete.retention.ms`.
 pub(super) const TOMBSTONE_MS: i64 = 1_000;
 
-/// Mistakes of the code around the decisions, which the simulation models.
+/// Bugs injected into the simulated broker loop that drives the view logic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ShellBug {
+pub(super) enum DriverBug {
     CheckpointInOwnBatch,
     /// A writer is used in a later epoch than its own.
     NoEpochCheck,
@@ -56,28 +56,28 @@ pub(super) fn fold(writer: &mut Writer, context: FoldContext<'_>) -> Option<Vec<
     batch.map(|_| records)
 }
 
-struct Stored {
+struct LogRecord {
     record: OwnedRecord,
     appended_ms: i64,
-    /// When the cleaner may drop it, once it has seen this tombstone.
+    /// A tombstone's delete horizon, set when the cleaner first sees it.
     horizon_ms: Option<i64>,
 }
 
 pub(super) struct Leader {
     pub(super) writer: Writer,
-    /// Responses on their way, with the time of their requests.
+    /// In-flight responses, with their request times.
     pub(super) responses: Vec<(Share, i64)>,
     state: State,
-    /// Batches in `state`.
+    /// The number of batches applied to `state`.
     applied: usize,
-    /// Where the log ended after its last append.
+    /// The log's length after this leader's last append.
     appended: usize,
 }
 
 pub(super) struct ViewLog {
     is_aggregate: bool,
-    bug: Option<ShellBug>,
-    batches: Vec<Vec<Stored>>,
+    bug: Option<DriverBug>,
+    batches: Vec<Vec<LogRecord>>,
     committed: usize,
     /// The committed rows and checkpoint, as a table has them.
     pub(super) rows: BTreeMap<Bytes, Bytes>,
@@ -85,18 +85,18 @@ pub(super) struct ViewLog {
     pub(super) leader: Option<Leader>,
     /// How far the leader's clock is ahead.
     pub(super) skew_ms: i64,
-    /// When the cleaning replica last looked at its log, what it found, and the time that it derived.
-    checked: (i64, usize),
+    /// The time of the replica's last `advance_tombstone_clock`, and the number of batches committed then.
+    last_check: (i64, usize),
     tombstone_clock_ms: i64,
 }
 
-fn checkpoint_of(batch: &[Stored]) -> Option<Checkpoint> {
+fn checkpoint_of(batch: &[LogRecord]) -> Option<Checkpoint> {
     let last = batch.last().filter(|it| it.record.key == CHECKPOINT_KEY)?;
     Some(Checkpoint::decode(last.record.header.as_ref()?).unwrap())
 }
 
 impl ViewLog {
-    pub(super) fn new(is_aggregate: bool, bug: Option<ShellBug>) -> Self {
+    pub(super) fn new(is_aggregate: bool, bug: Option<DriverBug>) -> Self {
         ViewLog {
             is_aggregate,
             bug,
@@ -106,7 +106,7 @@ impl ViewLog {
             checkpoint: None,
             leader: None,
             skew_ms: 0,
-            checked: (0, 0),
+            last_check: (0, 0),
             tombstone_clock_ms: 0,
         }
     }
@@ -121,7 +121,7 @@ impl ViewLog {
             return false;
         };
         self.committed += 1;
-        for Stored { record, .. } in batch {
+        for LogRecord { record, .. } in batch {
             match &record.value {
                 Some(value) => self.rows.insert(record.key.clone(), value.clone()),
                 None => self.rows.remove(&record.key),
@@ -135,13 +135,13 @@ impl ViewLog {
         self.batches.truncate(self.committed + kept);
         self.skew_ms = skew_ms;
         match &mut self.leader {
-            Some(leader) if self.bug == Some(ShellBug::NoEpochCheck) => leader.appended = self.batches.len(),
+            Some(leader) if self.bug == Some(DriverBug::NoEpochCheck) => leader.appended = self.batches.len(),
             _ => self.leader = None,
         }
     }
 
     /// Starts a writer from the cleaned log, as after a restart. A new leader calls this only after it has committed its log.
-    pub(super) fn lead(&mut self, source_partitions: usize, now_ms: i64) -> Result<(), String> {
+    pub(super) fn become_leader(&mut self, source_partitions: usize, now_ms: i64) -> Result<(), String> {
         let mut leader = Leader {
             writer: Writer::new(None, source_partitions, now_ms + self.skew_ms),
             responses: Vec::new(),
@@ -152,7 +152,7 @@ impl ViewLog {
         leader.catch_up(&self.batches[..self.committed]);
         let checkpoint = leader.state.checkpoint().map_err(|it| it.to_string())?;
         leader.writer = Writer::new(checkpoint, source_partitions, now_ms + self.skew_ms);
-        if self.bug == Some(ShellBug::CheckpointReadTooEarly) {
+        if self.bug == Some(DriverBug::CheckpointReadTooEarly) {
             leader.appended = self.batches.len();
         }
         self.leader = Some(leader);
@@ -161,7 +161,7 @@ impl ViewLog {
 
     pub(super) fn fold(&mut self, mapper: &Mapper, source: (usize, Option<i64>), now_ms: i64, max_bytes: usize) {
         let Some(leader) = &mut self.leader else { return };
-        if self.committed < leader.appended && self.bug != Some(ShellBug::FoldOverCommittedRows) {
+        if self.committed < leader.appended && self.bug != Some(DriverBug::FoldOverCommittedRows) {
             return;
         }
         leader.catch_up(&self.batches[..self.committed.min(leader.appended)]);
@@ -180,17 +180,17 @@ impl ViewLog {
         let Some(batch) = fold(&mut leader.writer, context) else {
             return;
         };
-        if self.batches.len() != leader.appended && self.bug != Some(ShellBug::NoEndCheck) {
+        if self.batches.len() != leader.appended && self.bug != Some(DriverBug::NoEndCheck) {
             self.leader = None;
             return;
         }
-        let stored = |record| Stored {
+        let stored = |record| LogRecord {
             record,
             appended_ms: now_ms,
             horizon_ms: None,
         };
         let mut records: Vec<_> = batch.into_iter().map(stored).collect();
-        if self.bug == Some(ShellBug::CheckpointInOwnBatch) && records.len() > 1 {
+        if self.bug == Some(DriverBug::CheckpointInOwnBatch) && records.len() > 1 {
             self.batches.push(records.drain(..records.len() - 1).collect());
         }
         self.batches.push(records);
@@ -199,15 +199,15 @@ impl ViewLog {
 
     /// The checkpoint that releases a waiting reader.
     pub(super) fn published(&self) -> Option<Checkpoint> {
-        match self.bug == Some(ShellBug::MinOffsetOnUncommitted) {
+        match self.bug == Some(DriverBug::MinOffsetOnUncommitted) {
             true => checkpoint_of(self.batches.last()?),
             false => self.checkpoint.clone(),
         }
     }
 
-    /// A replica looks at its log, and sets the time by which tombstones expire.
-    pub(super) fn follow(&mut self, now_ms: i64) {
-        let (absent_ms, seen) = std::mem::replace(&mut self.checked, (now_ms, self.committed));
+    /// Updates the time by which tombstones expire, as a replica does when it follows the log.
+    pub(super) fn advance_tombstone_clock(&mut self, now_ms: i64) {
+        let (absent_ms, seen) = std::mem::replace(&mut self.last_check, (now_ms, self.committed));
         if let Some(checkpoint) = self.checkpoint.as_ref().filter(|_| seen < self.committed) {
             self.tombstone_clock_ms = checkpoint.tombstone_clock_ms(absent_ms);
         }
@@ -219,7 +219,7 @@ impl ViewLog {
     /// Compacts as the broker's cleaner does. Returns how many tombstones have expired.
     pub(super) fn clean(&mut self, now_ms: i64) -> u64 {
         let (mut seen, mut dropped) = (Vec::new(), 0);
-        // A replica's state follows its log long before the cleaner can drop a tombstone.
+        // Clean only applied batches: a real replica applies a tombstone long before the cleaner can drop it.
         let end = self.leader.as_ref().map_or(self.committed, |it| it.applied);
         for batch in self.batches[..end].iter_mut().rev() {
             batch.retain_mut(|stored| {
@@ -242,7 +242,7 @@ impl ViewLog {
 }
 
 impl Leader {
-    fn catch_up(&mut self, committed: &[Vec<Stored>]) {
+    fn catch_up(&mut self, committed: &[Vec<LogRecord>]) {
         for stored in committed[self.applied..].iter().flatten() {
             self.state.apply(stored.record.borrowed(), stored.appended_ms).unwrap();
         }

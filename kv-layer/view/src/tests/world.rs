@@ -1,4 +1,5 @@
-//! One history: random steps of producers, source leaders, view leaders and cleaners, with the invariants checked at every commit.
+//! One simulation run: random steps of producers, source leaders, view leaders and cleaners, with the invariants
+//! checked at every commit.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use serde_json::Value;
 
 use super::oracle::{self, MIN_NUMBER, WINDOW_MS};
 use super::source::{Content, Entry, Pull, SourceLog};
-use super::view::{ShellBug, ViewLog};
+use super::view::{DriverBug, ViewLog};
 use crate::{Checkpoint, Definition, Mapper, Position};
 
 const STEPS: usize = 1_500;
@@ -23,7 +24,7 @@ const SOURCE_TOMBSTONE_MS: i64 = 3_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scenario {
-    /// Keys in any partition, and the source grows.
+    /// A latest-value view. Keys can be in any partition, and source partitions are added.
     Latest,
     /// Windowed sums, and leaders' clocks that are seconds apart.
     Windows,
@@ -45,10 +46,10 @@ pub(super) struct Coverage {
 pub(super) struct World {
     rng: StdRng,
     scenario: Scenario,
-    bug: Option<ShellBug>,
+    bug: Option<DriverBug>,
     mapper: Mapper,
-    /// The share of steps that the source takes. With a small one, the view is mostly caught up and tombstones expire.
-    source_share: f64,
+    /// The fraction of steps taken by the source. If it is small, the view is mostly caught up and tombstones expire.
+    source_step_ratio: f64,
     now_ms: i64,
     sources: Vec<SourceLog>,
     views: Vec<ViewLog>,
@@ -58,7 +59,7 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, bug: Option<ShellBug>) -> Self {
+    pub(super) fn new(seed: u64, bug: Option<DriverBug>) -> Self {
         let scenarios = [
             Scenario::Latest,
             Scenario::Windows,
@@ -76,7 +77,7 @@ impl World {
             rng: StdRng::seed_from_u64(seed),
             scenario,
             bug,
-            source_share: [0.3, 0.1, 0.05][seed as usize % 3],
+            source_step_ratio: [0.3, 0.1, 0.05][seed as usize % 3],
             now_ms: 1_800_000_000_000,
             sources: vec![SourceLog::default(), SourceLog::default()],
             views: Vec::from_iter((0..VIEW_PARTITIONS).map(|_| ViewLog::new(definition.is_aggregate(), bug))),
@@ -89,16 +90,16 @@ impl World {
     pub(super) fn run(mut self) -> Result<Coverage, String> {
         for _ in 0..STEPS {
             let ms = self.rng.random_range(0..6);
-            self.pass(ms);
-            match self.rng.random_bool(self.source_share) {
+            self.advance_time(ms);
+            match self.rng.random_bool(self.source_step_ratio) {
                 true => self.step_source(),
                 false => self.step_view()?,
             }
         }
-        self.settle().map(|()| self.coverage)
+        self.check_convergence().map(|()| self.coverage)
     }
 
-    fn pass(&mut self, ms: i64) {
+    fn advance_time(&mut self, ms: i64) {
         self.now_ms += ms;
         self.sources
             .iter_mut()
@@ -127,7 +128,7 @@ impl World {
             (72..76, _) => log.change_leader(),
             (76..86, _) => {
                 let ms = self.rng.random_range(300..1_500);
-                self.pass(ms);
+                self.advance_time(ms);
             }
             (86..90, _) => self.unreachable = self.rng.random_bool(0.6).then_some(partition as i32),
             (90.., Scenario::Compaction) => log.compact(self.now_ms - SOURCE_TOMBSTONE_MS - 3 * SLACK_MS),
@@ -181,20 +182,20 @@ impl World {
                 let kept = self.rng.random_range(0..=view.uncommitted());
                 view.fail_over(kept, self.rng.random_range(-max_skew_ms..max_skew_ms));
                 self.coverage.failovers += 1;
-                if self.bug != Some(ShellBug::CheckpointReadTooEarly) {
+                if self.bug != Some(DriverBug::CheckpointReadTooEarly) {
                     self.commit_all(index)?;
                 }
             }
             // The leader's task fails and starts again within the same epoch.
             2 => view.leader = None,
-            _ if view.leader.is_none() => view.lead(self.sources.len(), self.now_ms)?,
+            _ if view.leader.is_none() => view.become_leader(self.sources.len(), self.now_ms)?,
             3..30 => self.pull(index),
             30..60 => self.fold(index),
             60..80 => self.commit(index)?,
-            80..88 => view.follow(self.now_ms),
+            80..88 => view.advance_tombstone_clock(self.now_ms),
             88..96 => self.coverage.dropped_tombstones += view.clean(self.now_ms),
             _ => {
-                let released = view.published().map_or(Vec::new(), |it| ends(&it));
+                let released = view.published().map_or(Vec::new(), |it| next_offsets(&it));
                 let is_readable = view
                     .checkpoint
                     .as_ref()
@@ -207,7 +208,7 @@ impl World {
         Ok(())
     }
 
-    /// Requests shares. Responses arrive late, and a partition may be asked twice.
+    /// Fetches from the sources. Responses are delayed, and a partition may be fetched twice.
     fn pull(&mut self, index: usize) {
         let view = &mut self.views[index];
         let Some(leader) = &mut view.leader else { return };
@@ -219,7 +220,7 @@ impl World {
                 view_partition: index as i32,
                 max_batches: self.rng.random_range(0..8),
                 max_bytes: self.rng.random_range(1..1_000),
-                reads_aborted: self.bug == Some(ShellBug::AbortedApplied),
+                reads_aborted: self.bug == Some(DriverBug::AbortedApplied),
             });
             leader.responses.push((share, self.now_ms + view.skew_ms));
         }
@@ -243,7 +244,7 @@ impl World {
 
     fn commit(&mut self, index: usize) -> Result<(), String> {
         let view = &mut self.views[index];
-        let before = view.checkpoint.as_ref().map_or(Vec::new(), ends);
+        let before = view.checkpoint.as_ref().map_or(Vec::new(), next_offsets);
         if !view.commit() {
             return Ok(());
         }
@@ -254,7 +255,7 @@ impl World {
         })?;
         let is_stable =
             |(partition, next): &(i32, i64)| *next <= self.sources[*partition as usize].last_stable() as i64;
-        require(ends(checkpoint).iter().all(is_stable), || {
+        require(next_offsets(checkpoint).iter().all(is_stable), || {
             "the view has read uncommitted records".to_owned()
         })?;
         let may_stop = matches!(self.scenario, Scenario::Retention | Scenario::Compaction);
@@ -313,10 +314,10 @@ impl World {
     }
 
     /// Without further faults, each partition must reach the source's end or stop.
-    fn settle(&mut self) -> Result<(), String> {
+    fn check_convergence(&mut self) -> Result<(), String> {
         self.unreachable = None;
         (0..self.sources.len()).for_each(|partition| self.append(partition, 0, Content::Commit, true));
-        self.pass(2 * SLACK_MS);
+        self.advance_time(2 * SLACK_MS);
         let goal: Vec<_> = (0..)
             .zip(&self.sources)
             .map(|(it, log)| (it, log.entries.len() as i64))
@@ -328,9 +329,9 @@ impl World {
                 rounds.next().ok_or("the view does not catch up")?;
                 self.commit_all(index)?;
                 if self.views[index].leader.is_none() {
-                    self.views[index].lead(self.sources.len(), self.now_ms)?;
+                    self.views[index].become_leader(self.sources.len(), self.now_ms)?;
                 }
-                self.pass(1);
+                self.advance_time(1);
                 self.pull(index);
                 self.fold(index);
             }
@@ -343,7 +344,7 @@ impl World {
     }
 }
 
-fn ends(checkpoint: &Checkpoint) -> Vec<(i32, i64)> {
+fn next_offsets(checkpoint: &Checkpoint) -> Vec<(i32, i64)> {
     (0..).zip(checkpoint.positions.iter().map(|it| it.next)).collect()
 }
 

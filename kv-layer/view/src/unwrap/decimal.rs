@@ -14,7 +14,7 @@ const MAX_ZEROS: usize = 64;
 /// The base of the intermediate digits: nine decimal digits each.
 const LIMB: u64 = 1_000_000_000;
 
-/// The error says what was expected.
+/// On failure, returns a description of the expected encoding.
 pub(super) fn decode(value: &str, scale: i32) -> Result<Cow<'_, str>, &'static str> {
     // With `decimal.format=NUMERIC` the converter writes numbers.
     if value.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {

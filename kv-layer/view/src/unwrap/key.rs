@@ -7,7 +7,7 @@ use model::json;
 use super::{Envelope, UnwrapError, decode};
 
 pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
-    let envelope = matches!(key, [b'{' | b'"', ..]).then(|| Envelope::open(key));
+    let envelope = matches!(key, [b'{' | b'"', ..]).then(|| Envelope::parse(key));
     let Some(Envelope { schema, payload }) = envelope.flatten() else {
         return Ok(Cow::Borrowed(key));
     };
@@ -19,9 +19,9 @@ pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
     let flat = match &fields[..] {
         [] => return Err(UnwrapError::NullKey),
         [only] => only.to_string(),
-        // The encoding of `KeyFormat::join`, which needs the fields' types.
+        // Same encoding as `KeyFormat::join`, which cannot be used without the fields' types.
         several => {
-            let escaped = several.iter().map(|it| it.replace('%', "%25").replace('/', "%2F"));
+            let escaped = several.iter().map(|part| part.replace('%', "%25").replace('/', "%2F"));
             escaped.collect::<Vec<_>>().join("/")
         }
     };

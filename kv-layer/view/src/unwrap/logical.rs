@@ -9,7 +9,7 @@ use model::json;
 use super::time::{self, MICROS, MILLIS, NANOS};
 use super::{UnwrapError, decimal, get};
 
-/// A `u32` is the number of fractional digits of the type's unit, such as 3 for milliseconds.
+/// The `u32` payloads are the unit's number of fractional digits, such as 3 for milliseconds.
 #[derive(Clone, Copy)]
 pub(super) enum Logical {
     Decimal {
@@ -26,7 +26,7 @@ pub(super) enum Logical {
 }
 
 impl Logical {
-    pub(super) fn named(name: &str, parameters: Option<&str>) -> Result<Option<Self>, UnwrapError> {
+    pub(super) fn from_name(name: &str, parameters: Option<&str>) -> Result<Option<Self>, UnwrapError> {
         Ok(Some(match name {
             "org.apache.kafka.connect.data.Decimal" => Logical::Decimal {
                 scale: parameters
@@ -47,7 +47,7 @@ impl Logical {
         }))
     }
 
-    /// Decodes a JSON value other than null. The error says what was expected.
+    /// Decodes a non-null JSON value. On failure, returns a description of the expected encoding.
     pub(super) fn decode(self, value: &str) -> Result<Cow<'_, str>, &'static str> {
         let integer = || value.parse::<i64>().map_err(|_| "a 64-bit integer");
         let text = match self {

@@ -86,7 +86,7 @@ impl Unwrap {
 
     /// Interprets a value. A tombstone has none, and is left to the caller.
     pub fn value(self, json: &[u8]) -> Result<Event, UnwrapError> {
-        let Envelope { schema, payload } = Envelope::open(json).ok_or(UnwrapError::NotJson)?;
+        let Envelope { schema, payload } = Envelope::parse(json).ok_or(UnwrapError::NotJson)?;
         if payload == "null" {
             return Ok(Event::Delete);
         }
@@ -108,7 +108,7 @@ struct Envelope<'a> {
 
 impl<'a> Envelope<'a> {
     /// `None` if `bytes` are not JSON.
-    fn open(bytes: &'a [u8]) -> Option<Self> {
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
         let text = str::from_utf8(bytes).ok()?.trim_ascii();
         let bare = Envelope {
             schema: None,
@@ -131,10 +131,10 @@ fn change_event(schema: Option<&str>, payload: &str) -> Result<Event, UnwrapErro
     let operation = get(&fields, "op").ok_or(UnwrapError::NotAChangeEvent)?;
     match json::string_lossy(operation).as_deref() {
         Some("c" | "r" | "u") => {
-            let schema = schema.map(|schema| schema::of_field(schema, "after")).transpose()?;
+            let schema = schema.map(|schema| schema::field_schema(schema, "after")).transpose()?;
             let row = row("`after`", schema, get(&fields, "after").unwrap_or("null"))?;
             Ok(Event::Row {
-                has_unavailable: unavailable::is_in(&row),
+                has_unavailable: unavailable::has_placeholder(&row),
                 json: row.into_bytes(),
             })
         }

@@ -1,4 +1,4 @@
-//! Connect schemas, reduced to the places that hold logical types. Other values are copied without being checked against the schema.
+//! Connect schemas, reduced to the fields with logical types. Other values are copied without validation.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub(super) enum Schema<'a> {
     /// Contains no logical type.
     Plain,
     Logical(Logical),
-    /// Only the fields that are not plain.
+    /// Lists only the fields that contain a logical type.
     Struct(BTreeMap<Cow<'a, str>, Schema<'a>>),
     Array(Box<Schema<'a>>),
     /// The schemas of keys and values.
@@ -25,7 +25,7 @@ pub(super) enum Schema<'a> {
 type Attributes<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
 /// The schema of one field of a struct.
-pub(super) fn of_field<'a>(schema: &'a str, name: &str) -> Result<&'a str, UnwrapError> {
+pub(super) fn field_schema<'a>(schema: &'a str, name: &str) -> Result<&'a str, UnwrapError> {
     for field in fields(&attributes(schema)?)? {
         if field_name(&attributes(field)?)? == name {
             return Ok(field);
@@ -91,7 +91,7 @@ impl<'a> Schema<'a> {
             return Err(UnwrapError::Schema("it is nested too deeply"));
         }
         if let Some(name) = get(schema, "name").and_then(json::string_lossy)
-            && let Some(logical) = Logical::named(&name, get(schema, "parameters"))?
+            && let Some(logical) = Logical::from_name(&name, get(schema, "parameters"))?
         {
             return Ok(Schema::Logical(logical));
         }

@@ -13,7 +13,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 /// The Gregorian calendar repeats every 400 years.
 const DAYS_PER_CYCLE: i64 = 146_097;
 
-/// PostgreSQL's `infinity` and `-infinity` as Debezium sends them. For timestamps, the values further out count too.
+/// PostgreSQL's `infinity` and `-infinity` as Debezium sends them. Timestamps beyond these values are infinite too.
 const INFINITE_TICKS: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITE_TICKS: i64 = -9_223_372_036_832_400_000;
 const INFINITE_DAYS: i64 = 2_146_033_979;

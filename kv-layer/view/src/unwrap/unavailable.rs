@@ -42,7 +42,7 @@ pub fn fill_unavailable(new: &[u8], old: Option<&[u8]>) -> (Vec<u8>, usize) {
 }
 
 /// Whether a field of `row` is a placeholder.
-pub(super) fn is_in(row: &str) -> bool {
+pub(super) fn has_placeholder(row: &str) -> bool {
     let mut is_found = false;
     json::each_member(row, |_, value| is_found |= is_placeholder(value));
     is_found
@@ -59,7 +59,7 @@ pub(super) fn is_placeholder(value: &str) -> bool {
     match json::elements(value).as_deref() {
         Some([only]) => is_placeholder(only),
         // An array of integers has one element per byte.
-        Some(numbers) => numbers.iter().map(|it| it.parse().ok()).eq(TEXT.bytes().map(Some)),
+        Some(numbers) => numbers.iter().map(|byte| byte.parse().ok()).eq(TEXT.bytes().map(Some)),
         None => is_hstore(value),
     }
 }

@@ -18,18 +18,18 @@ use crate::{
 };
 use output::Output;
 
-/// How often progress without rows is written.
+/// How often a checkpoint is written if the positions advance but no rows change.
 const PROGRESS_INTERVAL_MS: i64 = 1_000;
 /// How often an idle view writes its caught-up time.
 const IDLE_INTERVAL_MS: i64 = 60_000;
 
-/// The progress of a view partition's leader, including what is not written yet.
+/// The state of a view partition's leader, including progress that is not yet in the log.
 #[derive(Debug)]
 pub struct Writer {
     draft: Checkpoint,
     /// The last checkpoint in the log, and when this writer appended or found it.
     written: Option<(Checkpoint, i64)>,
-    /// Shares that are not completely folded, each with the time of its request.
+    /// Received shares that are not fully applied yet, each with its request time.
     input: VecDeque<(Share, i64)>,
     /// One for each source partition.
     progress: Vec<Progress>,
@@ -37,14 +37,14 @@ pub struct Writer {
 
 type ReadRow<'a> = &'a dyn Fn(&[u8]) -> Result<Option<Bytes>, Paused>;
 
-/// What a fold depends on.
+/// The inputs of [`Writer::fold`].
 #[derive(Clone, Copy)]
 pub struct FoldContext<'a> {
     /// The view's definition.
     pub mapper: &'a Mapper,
     /// The state after all batches in the log.
     pub state: &'a State,
-    /// Reads a row of the view, after all batches in the log.
+    /// Reads a view row as of the end of the log.
     pub read_row: ReadRow<'a>,
     /// The wall clock.
     pub now_ms: i64,
@@ -54,19 +54,19 @@ pub struct FoldContext<'a> {
     pub source_tombstone_ms: Option<i64>,
     /// The value of `weir.view.resume`.
     pub resume: i64,
-    /// The approximate limit of a batch. One larger row is written alone.
+    /// The approximate size limit of a batch. A larger row gets a batch of its own.
     pub max_bytes: usize,
-    /// Whether a reader waits for progress.
+    /// Whether a reader is waiting for the checkpoint to advance.
     pub is_awaited: bool,
 }
 
 /// Receives the records to append as one batch. The last is the checkpoint.
 type Emit<'a> = &'a mut dyn FnMut(ViewRecord<'_>);
 
-/// What is known about the records that a fold has emitted.
+/// Describes the records that [`Writer::fold`] emitted.
 #[derive(Debug)]
 pub struct Batch {
-    /// Whether it adds keys, and so needs memory.
+    /// Whether the batch adds keys, and so needs more memory.
     pub grows: bool,
 }
 
@@ -74,7 +74,7 @@ impl Writer {
     /// Continues from the last checkpoint in the log, if there is one.
     pub fn new(checkpoint: Option<&Checkpoint>, source_partitions: usize, now_ms: i64) -> Self {
         let draft = checkpoint.cloned();
-        let draft = draft.unwrap_or_else(|| Checkpoint::first(source_partitions, now_ms));
+        let draft = draft.unwrap_or_else(|| Checkpoint::initial(source_partitions, now_ms));
         Writer {
             progress: vec![Progress::default(); draft.positions.len()],
             written: checkpoint.map(|checkpoint| (checkpoint.clone(), now_ms)),
@@ -87,7 +87,7 @@ impl Writer {
     /// a position are read from offset 0, so that the view stops instead of being rebuilt from only the remaining records.
     #[doc(hidden)]
     pub fn require_whole_source(&mut self) {
-        let unread = self.draft.positions.iter_mut().filter(|it| **it == Position::EARLIEST);
+        let unread = self.draft.positions.iter_mut().filter(|p| **p == Position::EARLIEST);
         unread.for_each(|position| *position = Position::at(0));
     }
 
@@ -96,7 +96,7 @@ impl Writer {
         !self.input.is_empty()
     }
 
-    /// The source partitions to read, and from where. There are none while it has input or is stopped.
+    /// The source partitions and positions to fetch next. Empty while input is pending or the view is stopped.
     pub fn wanted(&self) -> impl Iterator<Item = (i32, Position)> {
         let is_ready = !self.has_input() && self.draft.stop.is_none();
         (0..)
@@ -109,33 +109,34 @@ impl Writer {
         self.progress[partition as usize].is_built
     }
 
-    /// How many offsets the source was ahead when it was last read.
+    /// The total lag behind the source as of the last fetch.
     pub fn lag_offsets(&self) -> i64 {
         let lag = |(partition, progress): (i32, &Progress)| progress.last_stable - self.draft.next_offset(partition);
-        (0..).zip(&self.progress).map(|it| lag(it).max(0)).sum()
+        (0..).zip(&self.progress).map(|entry| lag(entry).max(0)).sum()
     }
 
-    /// Queues the response to a request that was sent at `asked_ms`. A repeated or outdated one is ignored.
-    pub fn receive(&mut self, share: Share, asked_ms: i64) {
+    /// Queues a fetch response. Duplicate and stale responses are ignored.
+    pub fn receive(&mut self, share: Share, requested_ms: i64) {
         let position = usize::try_from(share.partition)
             .ok()
-            .and_then(|it| self.draft.positions.get(it));
+            .and_then(|index| self.draft.positions.get(index));
         let is_queued = self.input.iter().any(|(queued, _)| queued.partition == share.partition);
         if position == Some(&share.from) && !is_queued && self.draft.stop.is_none() {
-            self.input.push_back((share, asked_ms));
+            self.input.push_back((share, requested_ms));
         }
     }
 
-    /// Folds as much input as fits a batch. `None` if nothing needs to be written yet. Only with `Some` are records emitted.
+    /// Applies as much input as fits in one batch, and emits its records. Returns `None`, and emits nothing, if there
+    /// is nothing to write yet.
     pub fn fold(&mut self, context: FoldContext<'_>, emit: Emit<'_>) -> Result<Option<Batch>, Paused> {
-        self.follow_metadata(context);
+        self.apply_metadata(context);
         let checkpoint_bytes = 1024 + 32 * self.draft.positions.len();
         let changes = Vec::from_iter(self.input.iter().map(|(share, _)| share.changes.clone()));
         let mut output = Output::new(context, context.max_bytes.saturating_sub(checkpoint_bytes));
         if self.draft.stop.is_none() {
             self.expire_windows(context, &mut output);
             self.fold_input(context, &changes, &mut output)?;
-            self.note_caught_up();
+            self.update_caught_up();
         }
         if output.is_empty() && !self.is_checkpoint_due(context) {
             return Ok(None);
@@ -150,7 +151,7 @@ impl Writer {
         Ok(Some(batch))
     }
 
-    fn follow_metadata(&mut self, context: FoldContext<'_>) {
+    fn apply_metadata(&mut self, context: FoldContext<'_>) {
         let draft = &mut self.draft;
         if context.source_partitions > draft.positions.len() {
             draft.positions.resize(context.source_partitions, Position::at(0));
@@ -171,7 +172,8 @@ impl Writer {
         let Some(retain_ms) = context.mapper.definition().retain_ms else {
             return;
         };
-        // An earlier leader's clock may have been ahead. Going back would restart a deleted window from zero.
+        // The horizon must not move back if an earlier leader's clock was ahead: a deleted window would restart from
+        // zero.
         let earlier = self
             .draft
             .horizon_ms
@@ -181,17 +183,17 @@ impl Writer {
         output.expire(horizon_ms);
     }
 
-    /// `changes` are those of the shares in the input. The output borrows from them.
+    /// `changes` holds the encoded changes of each queued share, so that the output can borrow from them.
     fn fold_input<'a>(
         &mut self,
         context: FoldContext<'_>,
         changes: &'a [Bytes],
         output: &mut Output<'a>,
     ) -> Result<(), Paused> {
-        for mut rest in changes.iter().map(|it| &it[..]) {
-            let (mut share, asked_ms) = self.input.pop_front().expect("one share for each");
+        for mut rest in changes.iter().map(|bytes| &bytes[..]) {
+            let (mut share, requested_ms) = self.input.pop_front().expect("one share for each");
             let partition = share.partition as usize;
-            if let Some(reason) = self.loss(context, &share).filter(|_| !self.draft.accepts_loss) {
+            if let Some(reason) = self.loss_reason(context, &share).filter(|_| !self.draft.accepts_loss) {
                 self.stop(reason, None);
                 return Ok(());
             }
@@ -200,12 +202,12 @@ impl Writer {
                 let change = &Change::decode(&mut rest).map_err(undecodable)?;
                 if !output.has_room(change) && !PlantedBug::CutOutput.is_planted() {
                     share.changes.advance(folded);
-                    self.input.push_front((share, asked_ms));
+                    self.input.push_front((share, requested_ms));
                     return Ok(());
                 }
                 let record = Some((share.partition, change.offset));
                 if let Some(reason) =
-                    objection(context, share.partition, change).filter(|_| self.draft.accepted != record)
+                    stop_reason(context, share.partition, change).filter(|_| self.draft.accepted != record)
                 {
                     self.stop(reason, record);
                     return Ok(());
@@ -217,13 +219,13 @@ impl Writer {
                 self.draft.positions[partition] = Position::from((change.offset + 1, change.epoch));
             }
             self.draft.positions[partition] = share.next;
-            self.progress[partition].advance(&share, asked_ms);
+            self.progress[partition].advance(&share, requested_ms);
         }
         Ok(())
     }
 
-    /// Why the view would be wrong if it continued with this share.
-    fn loss(&self, context: FoldContext<'_>, share: &Share) -> Option<String> {
+    /// Describes the data loss that would make the view incorrect if it applied this share, if any.
+    fn loss_reason(&self, context: FoldContext<'_>, share: &Share) -> Option<String> {
         let definition = context.mapper.definition();
         let (source, partition, from) = (&definition.source, share.partition, share.from.next.max(0));
         let compacted = context.source_tombstone_ms.filter(|_| share.has_gaps);
@@ -244,7 +246,7 @@ impl Writer {
             (None, Some(_)) if definition.check_source(true).is_err() => {
                 format!("compaction removed records after offset {from} before the view read them")
             }
-            (None, Some(kept_ms)) if lag_ms > kept_ms && share.from != Position::EARLIEST => format!(
+            (None, Some(tombstone_ms)) if lag_ms > tombstone_ms && share.from != Position::EARLIEST => format!(
                 "the view lagged by more than the source's delete.retention.ms, so compaction may have removed deletes after offset {from}"
             ),
             (None, _) => return None,
@@ -271,9 +273,9 @@ impl Writer {
         recent.drain(..recent.len().saturating_sub(MAX_RECENT_SKIPS));
     }
 
-    fn note_caught_up(&mut self) {
-        self.draft.is_built |= self.progress.iter().all(|it| it.is_built);
-        if let Some(Some(caught_up_ms)) = self.progress.iter().map(|it| it.caught_up_ms).min() {
+    fn update_caught_up(&mut self) {
+        self.draft.is_built |= self.progress.iter().all(|p| p.is_built);
+        if let Some(Some(caught_up_ms)) = self.progress.iter().map(|p| p.caught_up_ms).min() {
             self.draft.caught_up_ms = self.draft.caught_up_ms.max(caught_up_ms);
             self.draft.accepts_loss = false;
         }
@@ -284,7 +286,7 @@ impl Writer {
             return true;
         };
         let (draft, age_ms) = (&self.draft, (context.now_ms - written_ms).abs());
-        let state = |it: &Checkpoint| (it.is_built, it.stop.is_some(), it.resumed, it.accepts_loss);
+        let state = |c: &Checkpoint| (c.is_built, c.stop.is_some(), c.resumed, c.accepts_loss);
         // The next leader compares the caught-up time with the source's `delete.retention.ms`.
         let idle_ms = context.source_tombstone_ms.map_or(i64::MAX, |ms| ms / 4);
         let idle_ms = idle_ms.clamp(PROGRESS_INTERVAL_MS, IDLE_INTERVAL_MS);
@@ -298,8 +300,8 @@ fn undecodable(error: impl std::fmt::Display) -> Paused {
     Paused(format!("cannot decode a change from the source's leader: {error}"))
 }
 
-/// Why a record stops the view.
-fn objection(context: FoldContext<'_>, partition: i32, change: &Change<'_>) -> Option<String> {
+/// Returns the reason if this change must stop the view.
+fn stop_reason(context: FoldContext<'_>, partition: i32, change: &Change<'_>) -> Option<String> {
     let definition = context.mapper.definition();
     let cause = match change.kind {
         ChangeKind::Truncate => "the source table was truncated, and the view still has its rows".to_owned(),

@@ -1,4 +1,4 @@
-//! The rows of the batch that is being folded. Each key is written once, with its last state.
+//! The rows of the batch being built. Each key is written once, with its final state.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,7 +12,7 @@ use crate::tally::{Event, Tally};
 use crate::unwrap::fill_unavailable;
 use crate::{Change, ChangeKind, Checkpoint, Paused, ViewRecord};
 
-/// Bytes of a record beyond its key and value, and those that each measure adds. Both are upper estimates.
+/// Upper estimates of the overhead per record, and per aggregated field.
 const RECORD_BYTES: usize = 64;
 const MEASURE_BYTES: usize = 200;
 
@@ -20,7 +20,7 @@ pub(super) struct Output<'a> {
     context: FoldContext<'a>,
     /// In the order of each key's first change.
     rows: Vec<(&'a [u8], Row<'a>)>,
-    places: HashMap<&'a [u8], usize, RandomState>,
+    positions: HashMap<&'a [u8], usize, RandomState>,
     bytes: usize,
     max_bytes: usize,
     grows: bool,
@@ -28,7 +28,7 @@ pub(super) struct Output<'a> {
 
 enum Row<'a> {
     Latest(Stamp, Option<Cow<'a, [u8]>>),
-    /// With the JSON object of the group's fields.
+    /// The group's aggregates, and its grouping fields as a JSON object.
     Group(Tally, &'a str),
     Expired,
 }
@@ -38,7 +38,7 @@ impl<'a> Output<'a> {
         Output {
             context,
             rows: Vec::new(),
-            places: HashMap::default(),
+            positions: HashMap::default(),
             bytes: 0,
             max_bytes,
             grows: false,
@@ -53,7 +53,7 @@ impl<'a> Output<'a> {
         self.fits(self.size(change.key, change.value.len()))
     }
 
-    /// Deletes as many expired windows as fit.
+    /// Deletes as many expired windows as fit in the batch.
     pub(super) fn expire(&mut self, horizon_ms: i64) {
         for key in self.context.state.expired(horizon_ms) {
             if !self.fits(self.size(key, 0)) {
@@ -94,12 +94,12 @@ impl<'a> Output<'a> {
             _ => self.context.state.stamp(change.key),
         };
         let timestamp = change.timestamp;
-        let Some(stamp) = Stamp { timestamp, partition }.replacing(current) else {
+        let Some(stamp) = Stamp { timestamp, partition }.supersede(current) else {
             return Ok(());
         };
         let value = match change.kind {
             ChangeKind::Put => Some(change.value.into()),
-            ChangeKind::PutPartial => self.complete(change, draft)?.map(Cow::Owned),
+            ChangeKind::PutPartial => self.fill_placeholders(change, draft)?.map(Cow::Owned),
             _ => None,
         };
         if value.is_none() && current.is_none() && PlantedBug::NoTombstoneForAbsentRow.is_planted() {
@@ -111,7 +111,7 @@ impl<'a> Output<'a> {
     }
 
     /// Replaces Debezium's placeholders from the current row, and then applies the filter.
-    fn complete(&self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<Option<Vec<u8>>, Paused> {
+    fn fill_placeholders(&self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<Option<Vec<u8>>, Paused> {
         let old = match self.get(change.key) {
             Some(Row::Latest(_, value)) => value.clone(),
             _ => (self.context.read_row)(change.key)?.map(|row| Cow::Owned(row.into())),
@@ -138,15 +138,15 @@ impl<'a> Output<'a> {
             draft.late += 1;
             return Ok(());
         }
-        if let Some(place) = self.places.get(change.key)
-            && let Row::Group(tally, _) = &mut self.rows[*place].1
+        if let Some(index) = self.positions.get(change.key)
+            && let Row::Group(tally, _) = &mut self.rows[*index].1
         {
             tally.add(&event, measures);
             return Ok(());
         }
-        let known = self.context.state.tally(change.key);
-        self.grows |= known.is_none();
-        let mut tally = known.unwrap_or_default();
+        let stored = self.context.state.tally(change.key);
+        self.grows |= stored.is_none();
+        let mut tally = stored.unwrap_or_default();
         tally.add(&event, measures);
         let group = str::from_utf8(event.group).map_err(undecodable)?;
         self.put(change.key, Row::Group(tally, group));
@@ -154,7 +154,7 @@ impl<'a> Output<'a> {
     }
 
     fn get(&self, key: &[u8]) -> Option<&Row<'a>> {
-        self.places.get(key).map(|place| &self.rows[*place].1)
+        self.positions.get(key).map(|index| &self.rows[*index].1)
     }
 
     fn put(&mut self, key: &'a [u8], row: Row<'a>) {
@@ -164,11 +164,11 @@ impl<'a> Output<'a> {
             Row::Expired => 0,
         };
         self.bytes += self.size(key, value_len(&row));
-        let place = *self.places.entry(key).or_insert(self.rows.len());
-        if place == self.rows.len() {
+        let index = *self.positions.entry(key).or_insert(self.rows.len());
+        if index == self.rows.len() {
             return self.rows.push((key, row));
         }
-        let replaced = std::mem::replace(&mut self.rows[place].1, row);
+        let replaced = std::mem::replace(&mut self.rows[index].1, row);
         self.bytes -= self.size(key, value_len(&replaced));
     }
 

@@ -25,22 +25,22 @@ impl<T: Row> Query<T> {
         N: DeserializeOwned + Send + 'static,
         V: Plain,
     {
-        self.of_all(Measure::Sum, column(field))
+        self.aggregate_all(Measure::Sum, column(field))
     }
 
     /// Averages a field over the rows that have it. Gives `None` if no row has it.
     pub fn avg<V: Plain>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<f64>> {
-        self.of_all(Measure::Avg, column(field))
+        self.aggregate_all(Measure::Avg, column(field))
     }
 
     /// Finds the minimum of a field. Gives `None` if no row has it.
     pub fn min<V: Plain + ?Sized>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<V::Owned>> {
-        self.of_all(Measure::Min, column(field))
+        self.aggregate_all(Measure::Min, column(field))
     }
 
     /// Finds the maximum of a field. Gives `None` if no row has it.
     pub fn max<V: Plain + ?Sized>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<V::Owned>> {
-        self.of_all(Measure::Max, column(field))
+        self.aggregate_all(Measure::Max, column(field))
     }
 
     /// Returns the distinct values of a field or a tuple of fields, sorted and decoded as `K`. There can be at most 100,000.
@@ -64,47 +64,47 @@ impl<T: Row> Query<T> {
         }
     }
 
-    fn of_all<N: DeserializeOwned + Send + 'static>(self, measure: Measure, column: Column) -> Answer<N> {
-        let (summary, name) = wanted(Vec::new(), Some((measure, column)));
-        self.summed_up(summary, move |groups| {
+    fn aggregate_all<N: DeserializeOwned + Send + 'static>(self, measure: Measure, column: Column) -> Answer<N> {
+        let (summary, name) = build_summary(Vec::new(), Some((measure, column)));
+        self.run_aggregate(summary, move |groups| {
             let last = groups.first().and_then(|group| group.last());
-            number(&name, last.copied())
+            decode_result(&name, last.copied())
         })
     }
 
-    /// `read` gets the groups, each with the JSON of what [`Summary::columns`] names.
-    fn summed_up<O: 'static>(
+    /// Runs an aggregation. `decode` receives each group as the JSON values of [`Summary::columns`].
+    fn run_aggregate<O: 'static>(
         self,
         mut summary: Summary,
-        read: impl FnOnce(Vec<Vec<&str>>) -> Result<O> + Send + 'static,
+        decode: impl FnOnce(Vec<Vec<&str>>) -> Result<O> + Send + 'static,
     ) -> Answer<O> {
-        let explain = self.explain_set(summary.to_string());
+        let explain = self.explain_unordered(summary.to_string());
         let run = async move {
             let find = self.find?;
             summary.skip_invalid = find.skip_invalid;
-            let versions = version::ask::<T>(&mut summary);
-            let text = match &self.of {
-                Source::Table(table) => table.summary(&find, as_stored::<T>(), &summary).await?,
-                Source::In(within) => {
+            let versions = version::add_min_max::<T>(&mut summary);
+            let text = match &self.source {
+                Source::Table(table) => table.aggregate(&find, as_stored::<T>(), &summary).await?,
+                Source::Transaction(within) => {
                     let found = within.page(&find, as_stored::<T>()).await?.rows;
                     let mut groups = Groups::new(&summary);
                     found.iter().try_for_each(|row| groups.add(row))?;
                     groups.into_json()?
                 }
             };
-            let groups: Vec<Vec<&RawValue>> = serde_json::from_str(&text).map_err(|_| unreadable())?;
+            let groups: Vec<Vec<&RawValue>> = serde_json::from_str(&text).map_err(|_| malformed_groups())?;
             let (width, mut texts) = (summary.columns().len(), Vec::with_capacity(groups.len()));
             for group in groups {
                 let mut group: Vec<_> = group.into_iter().map(RawValue::get).collect();
                 if group.len() != width {
-                    return Err(unreadable());
+                    return Err(malformed_groups());
                 }
-                for place in &versions {
-                    version::check_summed::<T>(group.remove(*place))?;
+                for index in &versions {
+                    version::check_aggregated::<T>(group.remove(*index))?;
                 }
                 texts.push(group);
             }
-            read(texts)
+            decode(texts)
         };
         Answer {
             run: Box::pin(run),
@@ -116,7 +116,7 @@ impl<T: Row> Query<T> {
 impl<T: Row> Grouped<T> {
     /// Counts the rows of each group.
     pub fn count<K: DeserializeOwned + Send + 'static>(self) -> Answer<Vec<(K, u64)>> {
-        self.of_each(None)
+        self.aggregate_groups(None)
     }
 
     /// Computes [`Query::sum`] for each group.
@@ -126,7 +126,7 @@ impl<T: Row> Grouped<T> {
         N: DeserializeOwned + Send + 'static,
         V: Plain,
     {
-        self.of_each(Some((Measure::Sum, column(field))))
+        self.aggregate_groups(Some((Measure::Sum, column(field))))
     }
 
     /// Computes [`Query::avg`] for each group.
@@ -135,7 +135,7 @@ impl<T: Row> Grouped<T> {
         K: DeserializeOwned + Send + 'static,
         V: Plain,
     {
-        self.of_each(Some((Measure::Avg, column(field))))
+        self.aggregate_groups(Some((Measure::Avg, column(field))))
     }
 
     /// Computes [`Query::min`] for each group.
@@ -144,7 +144,7 @@ impl<T: Row> Grouped<T> {
         K: DeserializeOwned + Send + 'static,
         V: Plain + ?Sized,
     {
-        self.of_each(Some((Measure::Min, column(field))))
+        self.aggregate_groups(Some((Measure::Min, column(field))))
     }
 
     /// Computes [`Query::max`] for each group.
@@ -153,36 +153,36 @@ impl<T: Row> Grouped<T> {
         K: DeserializeOwned + Send + 'static,
         V: Plain + ?Sized,
     {
-        self.of_each(Some((Measure::Max, column(field))))
+        self.aggregate_groups(Some((Measure::Max, column(field))))
     }
 
-    fn of_each<K, N>(self, measure: Option<(Measure, Column)>) -> Answer<Vec<(K, N)>>
+    fn aggregate_groups<K, N>(self, measure: Option<(Measure, Column)>) -> Answer<Vec<(K, N)>>
     where
         K: DeserializeOwned + Send + 'static,
         N: DeserializeOwned + Send + 'static,
     {
         let Grouped { query, by } = self;
-        let (summary, name) = wanted(by.columns.clone(), measure);
-        query.summed_up(summary, move |groups| {
+        let (summary, name) = build_summary(by.columns.clone(), measure);
+        query.run_aggregate(summary, move |groups| {
             let mut read = Vec::with_capacity(groups.len());
             for group in groups {
-                let key = by.read(&group[..by.columns.len()]).map_err(Error::invalid)?;
-                read.push((key, number(&name, group.last().copied())?));
+                let key = by.decode(&group[..by.columns.len()]).map_err(Error::invalid)?;
+                read.push((key, decode_result(&name, group.last().copied())?));
             }
             Ok(read)
         })
     }
 }
 
-/// Each group with its least or its greatest value.
+/// Each group's key, with its minimum or maximum.
 type Extremes<K, V> = Vec<(K, Option<<V as Plain>::Owned>)>;
 
 fn column<T: Row, V: ?Sized + 'static>(field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Column {
     field(&T::handles(&[])).column()
 }
 
-/// A summary with one measure at most, and the name of its last column, which is the one that is wanted.
-fn wanted(group: Vec<Column>, measure: Option<(Measure, Column)>) -> (Summary, String) {
+/// Builds an aggregation with at most one function. Also returns the name of its last column, which holds the result.
+fn build_summary(group: Vec<Column>, measure: Option<(Measure, Column)>) -> (Summary, String) {
     let mut summary = Summary::default();
     summary.group = group;
     if let Some((measure, column)) = measure {
@@ -192,15 +192,15 @@ fn wanted(group: Vec<Column>, measure: Option<(Measure, Column)>) -> (Summary, S
     (summary, name)
 }
 
-fn number<N: DeserializeOwned>(name: &str, json: Option<&str>) -> Result<N> {
-    serde_json::from_str(json.ok_or_else(unreadable)?).map_err(|error| {
-        let wanted = std::any::type_name::<N>();
+fn decode_result<N: DeserializeOwned>(name: &str, json: Option<&str>) -> Result<N> {
+    serde_json::from_str(json.ok_or_else(malformed_groups)?).map_err(|error| {
+        let type_name = std::any::type_name::<N>();
         Error::invalid(format!(
-            "{name} cannot be read as {wanted}: {error}; use a type that can hold it"
+            "{name} cannot be read as {type_name}: {error}; use a type that can hold it"
         ))
     })
 }
 
-fn unreadable() -> Error {
+fn malformed_groups() -> Error {
     Error::Unavailable("the broker returned unexpected groups".to_owned())
 }

@@ -1,4 +1,4 @@
-//! Bulk updates and deletes. Each row is written by itself, and many concurrently.
+//! Bulk updates and deletes. Rows are written concurrently, and not atomically.
 
 use std::sync::Mutex;
 
@@ -6,14 +6,14 @@ use bytes::Bytes;
 use model::{Condition, Error, Find, Matcher, Result};
 
 use super::join_all::join_all;
-use super::row_decoding::Typed;
+use super::row_decoding::TypedShape;
 use super::{Collection, Row, Where, key_fields, stored, version};
 use crate::background::lock;
 
-/// So many rows are written at the same time, and share their wait for the disk.
-const WRITTEN_TOGETHER: usize = 256;
-/// So many of an upgrade are, which is to leave room for others.
-const UPGRADED_TOGETHER: usize = 64;
+/// Concurrent writes share an fsync.
+const WRITE_CONCURRENCY: usize = 256;
+/// Lower, so that a schema upgrade leaves capacity for other writers.
+const UPGRADE_CONCURRENCY: usize = 64;
 
 impl<T: Row> Collection<T> {
     /// Updates every row that matches the condition, and returns how many were updated. The table may have any size.
@@ -27,16 +27,16 @@ impl<T: Row> Collection<T> {
         change: impl FnMut(&mut T) + Send,
     ) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        let matcher = &Matcher::new(&condition, Typed::<T>::converted(&condition));
+        let matcher = &Matcher::new(&condition, TypedShape::<T>::converted(&condition));
         let change = Mutex::new(change);
         let change = |key: &[u8], value: &[u8]| {
             let mut change = lock(&change);
-            stored::changed(key, value, |row: &mut T| {
+            stored::modify(key, value, |row: &mut T| {
                 change(row);
                 Ok(())
             })
         };
-        self.write_all(&condition, matcher, WRITTEN_TOGETHER, &change).await
+        self.write_all(&condition, matcher, WRITE_CONCURRENCY, &change).await
     }
 
     /// Deletes every row that matches the condition, and returns how many were deleted. The table may have any size.
@@ -45,8 +45,8 @@ impl<T: Row> Collection<T> {
     /// have been deleted; after [`Error::Decode`], all that could be evaluated.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        let matcher = &Matcher::new(&condition, Typed::<T>::converted(&condition));
-        self.each_match(&condition, matcher, WRITTEN_TOGETHER, |key| async move {
+        let matcher = &Matcher::new(&condition, TypedShape::<T>::converted(&condition));
+        self.each_match(&condition, matcher, WRITE_CONCURRENCY, |key| async move {
             while let Some(row) = self.kv.row(&key).await? {
                 if matcher.look(&key, &row.value)?.is_none() {
                     break;
@@ -64,36 +64,36 @@ impl<T: Row> Collection<T> {
     /// old rows. After an error some rows may have been written; after [`Error::Decode`], all that could be decoded and that `before_write`
     /// accepts.
     pub async fn rewrite(&self) -> Result<u64> {
-        self.rewrite_where(&Condition::All, WRITTEN_TOGETHER).await
+        self.rewrite_where(&Condition::All, WRITE_CONCURRENCY).await
     }
 
-    /// The same of the rows of older versions.
+    /// Like `rewrite`, but only for rows of older schema versions.
     pub(super) async fn rewrite_older(&self) -> Result<u64> {
         match version::older::<T>() {
-            Some(older) => self.rewrite_where(&older, UPGRADED_TOGETHER).await,
+            Some(older) => self.rewrite_where(&older, UPGRADE_CONCURRENCY).await,
             None => Ok(0),
         }
     }
 
-    async fn rewrite_where(&self, condition: &Condition, at_once: usize) -> Result<u64> {
-        let matcher = &Matcher::new(condition, Typed::<T>::new(condition, &[]));
-        let change = |key: &[u8], value: &[u8]| match stored::changed::<T>(key, value, |_| Ok(())) {
-            // Nothing was changed, so it is the stored row that is refused.
-            Err(Error::Invalid { reason, .. }) => Err(stored::unfit(key, reason)),
+    async fn rewrite_where(&self, condition: &Condition, concurrency: usize) -> Result<u64> {
+        let matcher = &Matcher::new(condition, TypedShape::<T>::new(condition, &[]));
+        let change = |key: &[u8], value: &[u8]| match stored::modify::<T>(key, value, |_| Ok(())) {
+            // The row was not modified, so report the stored row as invalid.
+            Err(Error::Invalid { reason, .. }) => Err(stored::decode_error(key, reason)),
             changed => changed,
         };
-        self.write_all(condition, matcher, at_once, &change).await
+        self.write_all(condition, matcher, concurrency, &change).await
     }
 
-    /// Gives each row that meets the condition the value that `change` makes of its key and value.
+    /// Replaces each matching row's value with `change(key, value)`.
     async fn write_all(
         &self,
         condition: &Condition,
-        matcher: &Matcher<Typed<T>>,
-        at_once: usize,
+        matcher: &Matcher<TypedShape<T>>,
+        concurrency: usize,
         change: &(impl Fn(&[u8], &[u8]) -> Result<Vec<u8>> + Sync),
     ) -> Result<u64> {
-        self.each_match(condition, matcher, at_once, |key| async move {
+        self.each_match(condition, matcher, concurrency, |key| async move {
             let changed = self.kv.update(&key, |value| {
                 if matcher.look(&key, value)?.is_none() {
                     return Err(Error::NotFound { key: String::new() });
@@ -102,7 +102,7 @@ impl<T: Row> Collection<T> {
             });
             match changed.await {
                 Ok(_) => Ok(true),
-                // It was deleted meanwhile, or meets the condition no more.
+                // The row was deleted concurrently, or no longer matches.
                 Err(Error::NotFound { .. }) => Ok(false),
                 Err(error) => Err(error),
             }
@@ -110,15 +110,15 @@ impl<T: Row> Collection<T> {
         .await
     }
 
-    /// Calls `write` with the key of each row that meets the condition, and counts how often it says yes.
+    /// Calls `write` with each matching row's key, and counts the calls that return true.
     async fn each_match<F: Future<Output = Result<bool>>>(
         &self,
         condition: &Condition,
-        matcher: &Matcher<Typed<T>>,
-        at_once: usize,
+        matcher: &Matcher<TypedShape<T>>,
+        concurrency: usize,
         write: impl Fn(Bytes) -> F,
     ) -> Result<u64> {
-        let stored = version::among_stored(condition, self.all().scan().skip_invalid()).await?;
+        let stored = version::widen_if_needed(condition, self.all().scan().skip_invalid()).await?;
         let find = Find {
             scan: true,
             skip_invalid: true,
@@ -126,23 +126,23 @@ impl<T: Row> Collection<T> {
             ..Find::all(stored)
         };
         let mut matches = self.kv.table().matches(&find, matcher).await?;
-        let (mut count, mut keys) = (0, Vec::with_capacity(at_once));
-        let mut unfit = None;
+        let (mut count, mut keys) = (0, Vec::with_capacity(concurrency));
+        let mut decode_error = None;
         loop {
             let next = matches.next().await?;
             let is_last = next.is_none();
             keys.extend(next.map(|row| row.key));
-            if is_last || keys.len() == at_once {
+            if is_last || keys.len() == concurrency {
                 for written in join_all(keys.drain(..).map(&write)).await {
                     match written {
-                        // It must not keep the others from their turn.
-                        Err(error @ Error::Decode { .. }) => unfit = unfit.or(Some(error)),
+                        // Report this at the end, so that one bad row does not stop the rest.
+                        Err(error @ Error::Decode { .. }) => decode_error = decode_error.or(Some(error)),
                         written => count += u64::from(written?),
                     }
                 }
             }
             if is_last {
-                return unfit.or(matches.into_left_out()).map_or(Ok(count), Err);
+                return decode_error.or(matches.into_decode_error()).map_or(Ok(count), Err);
             }
         }
     }

@@ -1,8 +1,8 @@
-//! What becomes of the rows of a collection.
+//! Watches on typed collections.
 
 use model::{Change as KvChange, Condition, Find, Result, Revision, WatchFilter};
 
-use super::row_decoding::Typed;
+use super::row_decoding::TypedShape;
 use super::{Collection, Row, Where, key_fields, stored, version};
 use crate::changes::{KvChanges, Resume, WatchCursor};
 
@@ -32,10 +32,10 @@ pub enum Change<T> {
 /// A watch on a collection: yields its changes in log order. Created by [`Collection::watch`].
 pub struct Changes<T> {
     changes: KvChanges,
-    /// Which rows are meant, or why a value in it cannot be compared with.
+    /// The filter condition, or the error from converting one of its operands.
     condition: Result<Condition>,
-    /// It is there from the beginning on, if not all rows are meant.
-    sieve: Option<WatchFilter<Typed<T>>>,
+    /// Created when the watch starts, unless the condition matches all rows.
+    filter: Option<WatchFilter<TypedShape<T>>>,
     has_failed: bool,
 }
 
@@ -46,7 +46,7 @@ impl<T: Row> Collection<T> {
         Changes {
             changes: self.kv.watch(),
             condition: Ok(Condition::All),
-            sieve: None,
+            filter: None,
             has_failed: false,
         }
     }
@@ -56,15 +56,15 @@ impl<T: Row> Changes<T> {
     fn with(self, change: impl FnOnce(KvChanges) -> KvChanges) -> Self {
         Changes {
             changes: change(self.changes),
-            sieve: None,
+            filter: None,
             ..self
         }
     }
 
     /// Resumes after a cursor or a revision. If compaction may have removed deletions since then, the first change is [`Change::Restart`],
     /// followed by all current rows.
-    pub fn from(self, place: impl Resume) -> Self {
-        self.with(|changes| changes.from(place))
+    pub fn from(self, position: impl Resume) -> Self {
+        self.with(|changes| changes.from(position))
     }
 
     /// Yields all existing rows first, then the changes.
@@ -99,7 +99,7 @@ impl<T: Row> Changes<T> {
     pub fn find<W: Into<Where<T>>>(mut self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Self {
         let more = condition(&T::handles(&[])).into().into_condition();
         self.condition = self.condition.and_then(|condition| Ok(condition & more?));
-        self.sieve = None;
+        self.filter = None;
         self
     }
 
@@ -114,19 +114,19 @@ impl<T: Row> Changes<T> {
             return Some(Err(error));
         }
         let change = loop {
-            let passed = match (self.changes.next().await?, &mut self.sieve) {
-                (Ok(change), Some(sieve)) => sieve.pass(change),
+            let passed = match (self.changes.next().await?, &mut self.filter) {
+                (Ok(change), Some(filter)) => filter.pass(change),
                 (change, _) => change.map(Some),
             };
             match passed {
                 Ok(Some(change)) => break change,
-                // Nobody has to deal with it.
+                // A change that was filtered out needs no confirmation.
                 Ok(None) => self.changes.unconfirmed -= 1,
                 Err(error) => return Some(Err(error)),
             }
         };
         Some(match change {
-            KvChange::Put(row) => stored::read(&row.key, &row.value).map(|read| Change::Put {
+            KvChange::Put(row) => stored::decode(&row.key, &row.value).map(|read| Change::Put {
                 row: read,
                 revision: row.revision,
             }),
@@ -147,14 +147,14 @@ impl<T: Row> Changes<T> {
 
     fn prepare(&mut self) -> Result<()> {
         let condition = self.condition.as_ref().map_err(Clone::clone)?;
-        if self.sieve.is_none() && *condition != Condition::All {
-            // Who has begun already, or in an earlier life, may have rows, wherever that was.
+        if self.filter.is_none() && *condition != Condition::All {
+            // A watch that has already started, or belongs to a group, may already hold rows regardless of `from`.
             let from = match self.changes.cursor().is_some() || self.changes.group.is_some() {
                 true => &model::From::Now,
                 false => &self.changes.from,
             };
-            self.sieve = Some(WatchFilter::new(condition, Typed::converted(condition), from));
-            self.changes.only = Some(Find::keyed(version::or_older::<T>(condition), key_fields::<T>()));
+            self.filter = Some(WatchFilter::new(condition, TypedShape::converted(condition), from));
+            self.changes.filter = Some(Find::keyed(version::or_older::<T>(condition), key_fields::<T>()));
         }
         Ok(())
     }

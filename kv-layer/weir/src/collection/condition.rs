@@ -1,4 +1,4 @@
-//! Conditions that know which rows they are about.
+//! Conditions that are tied to a row type.
 
 use std::marker::PhantomData;
 use std::ops::{BitAnd, BitOr, Not};
@@ -9,7 +9,7 @@ use super::Field;
 
 /// A condition on rows of type `R`, such as `u.age.gte(18) & u.city.eq("Oslo")`. Combine conditions with `&` (and), `|` (or) and `!` (not).
 pub struct Where<R: 'static> {
-    /// The condition, or why a value cannot stand in one. That is told when the search runs.
+    /// An invalid operand is stored as an error, and reported when the query runs.
     condition: Result<Condition>,
     rows: PhantomData<fn(&R)>,
 }

@@ -1,4 +1,4 @@
-//! Fields as closures get them: `city` of `find(|u| u.city.eq("Oslo"))`.
+//! The field handles that query closures receive, such as `city` in `find(|u| u.city.eq("Oslo"))`.
 
 use std::any::{Any, TypeId};
 use std::collections::HashMap;
@@ -17,11 +17,11 @@ use super::Where;
     note = "add `#[derive(weir::Collection)]` to `{Self}`"
 )]
 pub trait Fields: Sized + 'static {
-    /// The fields, in rows `R`.
+    /// This struct's field handles, for queries on rows of type `R`.
     #[doc(hidden)]
     type Handles<R: 'static>: Send + Sync + 'static;
 
-    /// The fields of the struct that lies `within` these fields of a row; of the row itself where there are none.
+    /// Creates the handles for a struct nested at the path `within`, which is empty for the row itself.
     #[doc(hidden)]
     fn handles<R: 'static>(within: &'static [&'static str]) -> Self::Handles<R>;
 }
@@ -31,7 +31,7 @@ pub trait Operand: 'static {
     /// The argument type of a comparison.
     type Arg<'a>;
 
-    /// What a row has where this is written into one.
+    /// Converts an operand as it would be serialized in a row.
     #[doc(hidden)]
     fn value(value: Self::Arg<'_>) -> Result<Value>;
 }
@@ -74,20 +74,20 @@ impl FieldLocation {
         Where::new(test.map(|test| Condition::test(self.path(), test)))
     }
 
-    /// The value that a field here is compared with.
+    /// Converts an operand for comparison with this field.
     fn value<V: Operand + ?Sized>(self, value: V::Arg<'_>) -> Result<Value> {
-        let refused = |reason: String| Error::Invalid {
+        let invalid = |reason: String| Error::Invalid {
             field: Some(self.path().to_string()),
             reason,
         };
         match V::value(value) {
-            // A number that is none is written so.
-            Ok(Value::Null) => Err(refused(format!(
+            // NaN and infinity also serialize as `null`.
+            Ok(Value::Null) => Err(invalid(format!(
                 "cannot compare {} with null: use `is_none()`",
                 self.path()
             ))),
             Ok(value) => Ok(value),
-            Err(error) => Err(refused(error.to_string())),
+            Err(error) => Err(invalid(error.to_string())),
         }
     }
 }
@@ -97,8 +97,8 @@ impl FieldLocation {
 ///
 /// If `V` also derives `Collection`, its fields are available too: `u.address.city`.
 pub struct Field<R: 'static, V: ?Sized + 'static> {
-    place: FieldLocation,
-    /// What a row has that lacks it, if that is not nothing.
+    location: FieldLocation,
+    /// The serde default, which applies if a stored row lacks the field.
     missing: Option<fn() -> Result<Value>>,
     types: PhantomData<fn(&R, &V)>,
 }
@@ -115,13 +115,13 @@ impl<R, V: ?Sized> Field<R, V> {
     #[doc(hidden)]
     pub fn new(within: &'static [&'static str], name: &'static str) -> Self {
         Field {
-            place: FieldLocation { within, name },
+            location: FieldLocation { within, name },
             missing: None,
             types: PhantomData,
         }
     }
 
-    /// A row that lacks it is read with this value there.
+    /// Sets the default for rows that lack the field.
     #[doc(hidden)]
     pub fn or(self, missing: fn() -> Result<Value>) -> Self {
         Field {
@@ -132,17 +132,17 @@ impl<R, V: ?Sized> Field<R, V> {
 
     fn test(self, test: Result<Test>) -> Where<R> {
         let condition = test.and_then(|test| match self.missing {
-            Some(missing) => with_missing(self.path(), test, &missing()?),
+            Some(missing) => with_default(self.path(), test, &missing()?),
             None => Ok(Condition::test(self.path(), test)),
         });
         Where::new(condition)
     }
 
     pub(super) fn path(self) -> FieldPath {
-        self.place.path()
+        self.location.path()
     }
 
-    /// Where it lies, with its default if that is a single value.
+    /// The field's path, with its default if that is a scalar.
     pub(super) fn column(self) -> Column {
         Column {
             field: self.path(),
@@ -152,13 +152,13 @@ impl<R, V: ?Sized> Field<R, V> {
 
     /// Matches if the field is missing or `null`.
     pub fn is_none(self) -> Where<R> {
-        self.place.test(Ok(Test::IsNull))
+        self.location.test(Ok(Test::IsNull))
     }
 }
 
 impl<R, V: Operand + ?Sized> Field<R, V> {
     fn compare(self, value: V::Arg<'_>, test: fn(Value) -> Test) -> Where<R> {
-        self.test(self.place.value::<V>(value).map(test))
+        self.test(self.location.value::<V>(value).map(test))
     }
 
     /// Matches if the field equals `value`.
@@ -200,7 +200,7 @@ impl<R, V: Operand + ?Sized> Field<R, V> {
     pub fn one_of<'a>(self, values: impl IntoIterator<Item = V::Arg<'a>>) -> Where<R> {
         let values = values
             .into_iter()
-            .map(|value| self.place.value::<V>(value))
+            .map(|value| self.location.value::<V>(value))
             .collect::<Result<_>>();
         self.test(values.map(Test::OneOf))
     }
@@ -233,18 +233,18 @@ impl<R> Field<R, str> {
 impl<R> List<R, str> {
     /// Like [`Field::matches`], on all elements of the list together.
     pub fn matches(self, words: &str) -> Where<R> {
-        self.place.test(Ok(Test::Matches(Words::new(words))))
+        self.location.test(Ok(Test::Matches(Words::new(words))))
     }
 }
 
-/// The test of a field that is `missing` where a row lacks it.
-fn with_missing(field: FieldPath, test: Test, missing: &Value) -> Result<Condition> {
-    let alone = FieldPath::named("it");
+/// Builds a condition that treats an absent field as having the value `missing`.
+fn with_default(field: FieldPath, test: Test, missing: &Value) -> Result<Condition> {
+    let probe = FieldPath::named("it");
     let row = serde_json::json!({ "it": serde_json::Value::from(missing) }).to_string();
-    let passes = Condition::test(alone, test.clone()).holds(row.as_bytes())?;
+    let passes = Condition::test(probe, test.clone()).holds(row.as_bytes())?;
     Ok(match test {
         test if !passes => Condition::test(field, test),
-        // An index finds these.
+        // Use `in` rather than `or`, so that an index can serve the test.
         Test::Eq(value) => Condition::test(field, Test::OneOf(vec![value, Value::Null])),
         Test::OneOf(mut values) => {
             values.push(Value::Null);
@@ -254,27 +254,27 @@ fn with_missing(field: FieldPath, test: Test, missing: &Value) -> Result<Conditi
     })
 }
 
-/// What an index can be over.
+/// A field handle that can be part of an index.
 pub trait Indexed {
-    /// Where it lies in a row.
+    /// The field's path in the row.
     fn over(self) -> FieldPath;
 }
 
 impl<R, V: ?Sized> Indexed for Field<R, V> {
     fn over(self) -> FieldPath {
-        self.place.path()
+        self.location.path()
     }
 }
 
 impl<R, V: ?Sized> Indexed for List<R, V> {
     fn over(self) -> FieldPath {
-        self.place.path()
+        self.location.path()
     }
 }
 
 /// A list field with elements of type `V` in rows of type `R`.
 pub struct List<R: 'static, V: ?Sized + 'static> {
-    place: FieldLocation,
+    location: FieldLocation,
     types: PhantomData<fn(&R, &V)>,
 }
 
@@ -290,25 +290,25 @@ impl<R, V: ?Sized> List<R, V> {
     #[doc(hidden)]
     pub fn new(within: &'static [&'static str], name: &'static str) -> Self {
         List {
-            place: FieldLocation { within, name },
+            location: FieldLocation { within, name },
             types: PhantomData,
         }
     }
 
     pub(super) fn column(self) -> Column {
-        Field::<R, V>::new(self.place.within, self.place.name).column()
+        Field::<R, V>::new(self.location.within, self.location.name).column()
     }
 
     /// Matches if the list is missing or `null`. An empty list does not match.
     pub fn is_none(self) -> Where<R> {
-        self.place.test(Ok(Test::IsNull))
+        self.location.test(Ok(Test::IsNull))
     }
 }
 
 impl<R, V: Operand + ?Sized> List<R, V> {
     /// Matches if the list has an element equal to `value`.
     pub fn contains(self, value: V::Arg<'_>) -> Where<R> {
-        self.place.test(self.place.value::<V>(value).map(Test::Has))
+        self.location.test(self.location.value::<V>(value).map(Test::Has))
     }
 }
 
@@ -320,12 +320,12 @@ impl<R, V: Fields> Deref for Field<R, V> {
     type Target = V::Handles<R>;
 
     fn deref(&self) -> &V::Handles<R> {
-        type Kept = HashMap<(TypeId, Vec<&'static str>), &'static (dyn Any + Send + Sync)>;
-        static KEPT: LazyLock<Mutex<Kept>> = LazyLock::new(Mutex::default);
+        type HandleCache = HashMap<(TypeId, Vec<&'static str>), &'static (dyn Any + Send + Sync)>;
+        static HANDLES: LazyLock<Mutex<HandleCache>> = LazyLock::new(Mutex::default);
 
-        let within: Vec<_> = self.place.names().collect();
-        let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
-        let handles = *kept
+        let within: Vec<_> = self.location.names().collect();
+        let mut cache = HANDLES.lock().unwrap_or_else(PoisonError::into_inner);
+        let handles = *cache
             .entry((TypeId::of::<V::Handles<R>>(), within))
             .or_insert_with_key(|(_, within)| {
                 let within: &'static [&'static str] = Vec::leak(within.clone());

@@ -6,14 +6,14 @@ use model::{Column, Condition, Error, FieldPath, Find, Matcher, Page, RawFields,
 
 use super::key::KeyText;
 use super::query::Source;
-use super::row_decoding::Typed;
+use super::row_decoding::TypedShape;
 use super::selection::{Plain, Selection};
 use super::{Answers, Collection, Field, Query, Row, stored};
 use crate::CollectionIn;
 
-/// One search names so many keys at most, and about so many bytes of them.
-const KEYS_AT_ONCE: usize = 2_000;
-const BYTES_AT_ONCE: usize = 128 << 10;
+/// Limits on the keys in one batched query. The byte limit is approximate.
+const BATCH_KEYS: usize = 2_000;
+const BATCH_BYTES: usize = 128 << 10;
 
 /// A query for all rows.
 impl<T: Row> From<&Collection<T>> for Query<T> {
@@ -39,18 +39,18 @@ impl<T: Row> Query<T> {
         field: impl FnOnce(&C::Handles<C>) -> Field<C, V>,
     ) -> Answers<(T, Vec<C>)> {
         let (others, column) = (others.into(), field(&C::handles(&[])).column());
-        let (first, second) = (self.clone(), others.naming(&column, vec![Value::from("…")]));
+        let (first, second) = (self.clone(), others.where_in(&column, vec![Value::from("…")]));
         Answers {
             explain: Box::pin(async move {
                 let (first, second) = (first.explain().await?, second.explain().await?);
                 Ok(format!(
-                    "{first}\nthen one search for each {KEYS_AT_ONCE} rows:\n{second}"
+                    "{first}\nthen one search for each {BATCH_KEYS} rows:\n{second}"
                 ))
             }),
             run: Box::new(move |is_page| {
                 Box::pin(async move {
                     let page = self.rows(is_page).await?;
-                    let many = others.of_each(&column, &keys(&page.rows)?).await?;
+                    let many = others.fetch_by_values(&column, &keys(&page.rows)?).await?;
                     Ok(Page::new(page.rows.into_iter().zip(many).collect(), page.next))
                 })
             }),
@@ -86,17 +86,17 @@ impl<T: Row> Query<T> {
                         return Err(Error::invalid(reason));
                     }
                     let page = self.rows(is_page).await?;
-                    let keys = page.rows.iter().map(|row| key_in(row, &columns));
+                    let keys = page.rows.iter().map(|row| foreign_key(row, &columns));
                     let keys = keys.collect::<Result<Vec<_>>>()?;
-                    let ones = others.of_keys(keys).await?;
+                    let ones = others.fetch_by_keys(keys).await?;
                     Ok(Page::new(page.rows.into_iter().zip(ones).collect(), page.next))
                 })
             }),
         }
     }
 
-    /// Those of its rows that have one of these values at a field, however many they are.
-    fn naming(&self, column: &Column, mut values: Vec<Value>) -> Self {
+    /// Restricts the query to rows whose `column` is in `values`, and removes its limit.
+    fn where_in(&self, column: &Column, mut values: Vec<Value>) -> Self {
         if values.contains(&column.missing) {
             values.push(Value::Null);
         }
@@ -107,22 +107,22 @@ impl<T: Row> Query<T> {
         })
     }
 
-    /// For each value the rows that have it at a field.
-    async fn of_each(self, column: &Column, values: &[Value]) -> Result<Vec<Vec<T>>> {
-        let most = self.find.clone()?.limit.unwrap_or(usize::MAX);
-        let texts: Vec<_> = values.iter().map(json).collect();
+    /// For each value, fetches the rows whose `column` equals it.
+    async fn fetch_by_values(self, column: &Column, values: &[Value]) -> Result<Vec<Vec<T>>> {
+        let limit = self.find.clone()?.limit.unwrap_or(usize::MAX);
+        let texts: Vec<_> = values.iter().map(canonical_json).collect();
         let mut found: HashMap<&str, Vec<T>> = texts.iter().map(|text| (text.as_str(), Vec::new())).collect();
         let (mut begin, mut bytes) = (0, 0);
         for (last, text) in texts.iter().enumerate() {
             bytes += text.len();
-            if last + 1 < texts.len() && last + 1 - begin < KEYS_AT_ONCE && bytes < BYTES_AT_ONCE {
+            if last + 1 < texts.len() && last + 1 - begin < BATCH_KEYS && bytes < BATCH_BYTES {
                 continue;
             }
-            let page = self.naming(column, values[begin..=last].to_vec()).rows(true).await?;
+            let page = self.where_in(column, values[begin..=last].to_vec()).rows(true).await?;
             for row in page.rows {
-                let value = value_at(&stored::json(&row)?, &column.field)?;
-                let value = json(value.as_ref().unwrap_or(&column.missing));
-                if let Some(rows) = found.get_mut(value.as_str()).filter(|rows| rows.len() < most) {
+                let value = value_at(&stored::to_json(&row)?, &column.field)?;
+                let value = canonical_json(value.as_ref().unwrap_or(&column.missing));
+                if let Some(rows) = found.get_mut(value.as_str()).filter(|rows| rows.len() < limit) {
                     rows.push(row);
                 }
             }
@@ -132,23 +132,23 @@ impl<T: Row> Query<T> {
         Ok(rows.collect())
     }
 
-    /// For each key its row, if that is one of the query's. Each is fetched once.
-    async fn of_keys(self, keys: Vec<Option<Vec<u8>>>) -> Result<Vec<Option<T>>> {
+    /// Returns each key's row if it matches the query. Duplicate keys are fetched once.
+    async fn fetch_by_keys(self, keys: Vec<Option<Vec<u8>>>) -> Result<Vec<Option<T>>> {
         let find = self.find?;
-        let wanted = keys.iter().flatten().filter(|key| key.starts_with(&find.prefix));
-        let wanted: Vec<_> = wanted.cloned().collect::<BTreeSet<_>>().into_iter().collect();
-        let values = match &self.of {
+        let unique = keys.iter().flatten().filter(|key| key.starts_with(&find.prefix));
+        let unique: Vec<_> = unique.cloned().collect::<BTreeSet<_>>().into_iter().collect();
+        let values = match &self.source {
             Source::Table(table) => {
-                let rows = table.get_many(&wanted).await?;
+                let rows = table.get_many(&unique).await?;
                 rows.into_iter().map(|row| row.map(|row| row.value)).collect()
             }
-            Source::In(within) => within.get_many(&wanted).await?,
+            Source::Transaction(within) => within.get_many(&unique).await?,
         };
-        let matcher = Matcher::new(&find.condition, Typed::<T>::converted(&find.condition));
+        let matcher = Matcher::new(&find.condition, TypedShape::<T>::converted(&find.condition));
         let row = |key: &Option<Vec<u8>>| {
-            let place = key.as_ref().and_then(|key| wanted.binary_search(key).ok());
-            match place.and_then(|place| Some((&wanted[place], values[place].as_ref()?))) {
-                Some((key, value)) => read_if(&find, &matcher, key, value),
+            let index = key.as_ref().and_then(|key| unique.binary_search(key).ok());
+            match index.and_then(|index| Some((&unique[index], values[index].as_ref()?))) {
+                Some((key, value)) => decode_if_match(&find, &matcher, key, value),
                 None => Ok(None),
             }
         };
@@ -156,15 +156,20 @@ impl<T: Row> Query<T> {
     }
 }
 
-fn read_if<T: Row>(find: &Find, matcher: &Matcher<Typed<T>>, key: &[u8], value: &[u8]) -> Result<Option<T>> {
+fn decode_if_match<T: Row>(
+    find: &Find,
+    matcher: &Matcher<TypedShape<T>>,
+    key: &[u8],
+    value: &[u8],
+) -> Result<Option<T>> {
     let found = matcher.look(key, value);
-    match found.and_then(|value| value.map(|value| stored::read(key, &value)).transpose()) {
+    match found.and_then(|value| value.map(|value| stored::decode(key, &value)).transpose()) {
         Err(Error::Decode { .. }) if find.skip_invalid => Ok(None),
         row => row,
     }
 }
 
-/// The keys of rows, as other rows hold them.
+/// The rows' keys as foreign key values.
 fn keys<T: Row>(rows: &[T]) -> Result<Vec<Value>> {
     let [key] = T::KEY else {
         return Err(Error::invalid(format!(
@@ -176,9 +181,9 @@ fn keys<T: Row>(rows: &[T]) -> Result<Vec<Value>> {
     rows.iter().map(value).collect()
 }
 
-/// The key that a row holds in these fields; none where one of them is missing or it is no key at all.
-fn key_in<T: Row>(row: &T, columns: &[Column]) -> Result<Option<Vec<u8>>> {
-    let (text, mut key) = (stored::json(row)?, KeyText::default());
+/// Builds the key that these fields refer to. Returns `None` if a field is missing, or the key is empty or too long.
+fn foreign_key<T: Row>(row: &T, columns: &[Column]) -> Result<Option<Vec<u8>>> {
+    let (text, mut key) = (stored::to_json(row)?, KeyText::default());
     let fields = RawFields::of(&text)?;
     for column in columns {
         key = match (fields.at(&column.field), &column.missing) {
@@ -195,7 +200,7 @@ fn value_at(row: &[u8], field: &FieldPath) -> Result<Option<Value>> {
     RawFields::of(row)?.at(field).map(Value::of).transpose()
 }
 
-/// Equal values have the same.
-fn json(value: &Value) -> String {
+/// Equal values have equal text, so it can be used as a map key.
+fn canonical_json(value: &Value) -> String {
     serde_json::Value::from(value).to_string()
 }

@@ -1,4 +1,4 @@
-//! What makes a struct the type of rows: its topic, and the text of its key.
+//! The [`Row`] trait, and the conversion of key fields to and from key text.
 
 use model::{Error, Index, KeyFields, KeyFormat, Result};
 use serde::Serialize;
@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::Fields;
-use super::key_type::part;
+use super::key_type::key_type;
 use super::version::Converted;
 
 /// The row type of a collection. Implemented by `#[derive(Collection)]` for a struct with a `#[key]`.
@@ -24,19 +24,19 @@ pub trait Row: Fields + Serialize + DeserializeOwned + Send + Sync {
     #[doc(hidden)]
     const KEY: &'static [KeyField];
 
-    /// What `version = 2` says.
+    /// The schema version, from the `version` attribute.
     #[doc(hidden)]
     const STORED_VERSION: u32 = 1;
 
-    /// What `from = UserV1` gives.
+    /// The conversion from the previous version, from the `from` attribute.
     #[doc(hidden)]
     const FROM_OLDER: Option<Convert<Self>> = None;
 
-    /// What `before_write` names.
+    /// The hook named by the `before_write` attribute.
     #[doc(hidden)]
     const BEFORE_WRITE: Option<Tidy<Self>> = None;
 
-    /// What rows are looked up by.
+    /// The secondary indexes that the type declares.
     #[doc(hidden)]
     fn indexes() -> Vec<Index> {
         Vec::new()
@@ -49,38 +49,37 @@ pub trait Row: Fields + Serialize + DeserializeOwned + Send + Sync {
     fn key_of(key: Self::Key<'_>) -> KeyText;
 }
 
-/// Makes a row of the key and the value of an older one.
+/// Converts the key and value of a row stored in an older schema version.
 pub type Convert<T> = fn(&[u8], &[u8]) -> Result<Converted<T>>;
 
-/// Tidies a row that is about to be written, or refuses it.
+/// A `before_write` hook, which normalizes or rejects a row.
 pub type Tidy<T> = fn(&mut T) -> Result<()>;
 
-/// A field of the key, in stored rows.
+/// Describes how one key field is stored.
 #[derive(Debug, Clone, Copy)]
 pub struct KeyField {
-    /// The name that is written, and behind it others that are read.
+    /// The serialized name, followed by its aliases.
     names: &'static [&'static str],
     value: fn(String) -> Value,
-    /// Whether it is text that can look like a number.
+    /// Whether the field is a string even if it looks like a number.
     is_text: fn() -> bool,
-    /// What it is in the setting `kv.key`.
-    pub(super) part: fn() -> &'static str,
+    /// The field's type name in `kv.key`.
+    pub(super) key_type: fn() -> &'static str,
 }
 
-/// The fields of the key.
 pub(super) fn key_fields<T: Row>() -> KeyFields {
     KeyFields::new(T::KEY.iter().map(|field| (field.name(), (field.is_text)())))
 }
 
 impl KeyField {
-    /// A field of the type `T` with these names, of which there is one at least.
+    /// Describes a field of type `T`. `names` must not be empty.
     pub const fn new<T: Serialize + DeserializeOwned>(names: &'static [&'static str]) -> Self {
         assert!(!names.is_empty(), "a field has a name");
         KeyField {
             names,
-            value: value::<T>,
-            is_text: || value::<T>("0".to_owned()).is_string(),
-            part: part::<T>,
+            value: text_to_json::<T>,
+            is_text: || text_to_json::<T>("0".to_owned()).is_string(),
+            key_type: key_type::<T>,
         }
     }
 
@@ -88,14 +87,14 @@ impl KeyField {
         self.names[0]
     }
 
-    /// What a row has there, where this is its text in a key.
+    /// Converts the field's text in a key to its JSON value.
     pub(super) fn value_of(&self, text: String) -> Value {
         (self.value)(text)
     }
 
-    /// Gives a stored row the field, under the name that is written, from the text that it has in the record's key.
-    pub(super) fn complete(&self, row: &mut serde_json::Map<String, Value>, text: String) {
-        // All go: under two names it would be there twice.
+    /// Sets the field in a stored row from its text in the record's key.
+    pub(super) fn insert_into(&self, row: &mut serde_json::Map<String, Value>, text: String) {
+        // Remove the aliases too, or serde would see a duplicate field.
         for name in self.names {
             row.remove(*name);
         }
@@ -103,49 +102,49 @@ impl KeyField {
     }
 }
 
-/// The JSON that a `T` is read from, where `text` is its text in a key. What reads a text gets one: `42` can be a
-/// `String`, too.
-fn value<T: DeserializeOwned>(text: String) -> Value {
+/// Converts key text to the JSON that `T` deserializes from. A string is tried first, because `42` is also a valid
+/// `String`.
+fn text_to_json<T: DeserializeOwned>(text: String) -> Value {
     let as_text = Value::String(text);
     if T::deserialize(&as_text).is_ok() {
         return as_text;
     }
-    let single = as_text.as_str().and_then(|text| serde_json::from_str(text).ok());
-    single
+    let scalar = as_text.as_str().and_then(|text| serde_json::from_str(text).ok());
+    scalar
         .filter(|value: &Value| value.is_number() || value.is_boolean())
         .unwrap_or(as_text)
 }
 
-/// The fields of a key on their way to its text.
+/// Builds the text of a key from its fields.
 #[derive(Debug, Default)]
 pub struct KeyText(Vec<Result<String>>);
 
 impl KeyText {
     /// Appends a field.
     pub fn and(mut self, field: impl Serialize) -> Self {
-        self.0.push(text(&field));
+        self.0.push(field_text(&field));
         self
     }
 
-    /// The key: one field as it is, several joined by `/`.
+    /// Returns the key: a single field unchanged, or several joined by `/`.
     pub(crate) fn text(self) -> Result<Vec<u8>> {
         let mut fields = self.0.into_iter().collect::<Result<Vec<_>>>()?;
         match fields.as_mut_slice() {
             [one] => Ok(std::mem::take(one).into_bytes()),
             several => {
                 let several: Vec<_> = several.iter().map(String::as_str).collect();
-                format(several.len())?.join(&several)
+                string_format(several.len())?.join(&several)
             }
         }
     }
 }
 
-/// A field of a key: text as it is, else what stands in a row's JSON.
-pub(super) fn text(field: &impl Serialize) -> Result<String> {
-    let refused = |error| Error::invalid(format!("cannot serialize the key: {error}"));
-    let json = serde_json::to_string(field).map_err(refused)?;
+/// Formats a key field: a string without quotes, any other scalar as JSON.
+pub(super) fn field_text(field: &impl Serialize) -> Result<String> {
+    let to_error = |error| Error::invalid(format!("cannot serialize the key: {error}"));
+    let json = serde_json::to_string(field).map_err(to_error)?;
     match json.as_bytes() {
-        [b'"', ..] => serde_json::from_str(&json).map_err(refused),
+        [b'"', ..] => serde_json::from_str(&json).map_err(to_error),
         [b'{' | b'[' | b'n', ..] => Err(Error::invalid(format!(
             "a key must be a string, number or boolean, not {json}"
         ))),
@@ -153,12 +152,12 @@ pub(super) fn text(field: &impl Serialize) -> Result<String> {
     }
 }
 
-/// The fields of a key's text.
+/// Splits a key into its fields.
 pub(super) fn split(key: &[u8], fields: usize) -> Result<Vec<String>> {
-    format(fields)?.split(key)
+    string_format(fields)?.split(key)
 }
 
-/// Any text in each field: what is in it, its type says.
-fn format(fields: usize) -> Result<KeyFormat> {
+/// A key format of only strings. The Rust types interpret the contents.
+fn string_format(fields: usize) -> Result<KeyFormat> {
     vec!["string"; fields].join("/").parse()
 }

@@ -1,32 +1,33 @@
-//! What a Rust type's keys are called in the setting `kv.key`, which says how they are sorted.
+//! Infers the `kv.key` setting, and so the key order, from a row's Rust type.
 //!
-//! Whole numbers, UUIDs and times are told from texts by what they read, and how they write it again.
+//! Integers, UUIDs and times are detected by deserializing sample values and serializing them again.
 
 use model::KeyFormat;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Row;
-use super::key::text;
+use super::key::field_text;
 
-/// What a table is given that is made for rows of the type `T`.
+/// The key format of a table that is created for `T`.
 pub(crate) fn key_format<T: Row>() -> KeyFormat {
-    let parts: Vec<_> = T::KEY.iter().map(|field| (field.part)()).collect();
+    let parts: Vec<_> = T::KEY.iter().map(|field| (field.key_type)()).collect();
     match parts[..] {
-        // Any bytes are in the order of texts.
+        // The default, `bytes`, sorts the same way as `string`.
         ["string"] => KeyFormat::default(),
         _ => parts.join("/").parse().unwrap_or_default(),
     }
 }
 
-/// What a field of the type `T` is.
-pub(super) fn part<T: Serialize + DeserializeOwned>() -> &'static str {
+/// The `kv.key` type name for a field of type `T`.
+pub(super) fn key_type<T: Serialize + DeserializeOwned>() -> &'static str {
     let is_written_as = |json: &str, key: &str| {
         let read = serde_json::from_str::<T>(json).ok();
-        read.and_then(|read| text(&read).ok())
+        read.and_then(|read| field_text(&read).ok())
             .is_some_and(|written| written == key)
     };
-    // A text reads anything; wider numbers have values that are no key of that kind.
+    // A string type accepts every sample, so test for it first. Floats and 128-bit integers have values that are not
+    // valid `int` keys.
     if serde_json::from_str::<T>("\"x\"").is_ok() {
         return "string";
     }
@@ -41,7 +42,7 @@ pub(super) fn part<T: Serialize + DeserializeOwned>() -> &'static str {
     if is_written_as(&format!("\"{}\"", id.to_uppercase()), id) {
         return "uuid";
     }
-    // One that keeps the zone that it was given would write times that do not lie in their order.
+    // The type must convert to UTC. Times that keep their offset would not sort chronologically.
     let is_time = is_written_as("\"2026-05-01T11:30:00+02:00\"", "2026-05-01T09:30:00Z");
     match is_time || is_written_as("\"2026-05-01\"", "2026-05-01") {
         true => "time",
@@ -57,25 +58,27 @@ mod tests {
 
     use super::*;
 
-    /// Reads what a UUID or a time in UTC does, and writes it as they do.
+    /// Imitates the serde behavior of a UUID or a UTC timestamp.
     #[derive(Serialize, Deserialize)]
     #[serde(try_from = "String", into = "String")]
     #[derive(Clone)]
-    struct Known<const TIME: bool>;
+    struct UuidOrTime<const TIME: bool>;
 
     const ID: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
 
-    impl<const TIME: bool> TryFrom<String> for Known<TIME> {
+    impl<const TIME: bool> TryFrom<String> for UuidOrTime<TIME> {
         type Error = &'static str;
 
         fn try_from(text: String) -> Result<Self, Self::Error> {
             let known = if TIME { "2026-05-01T11:30:00+02:00" } else { ID };
-            text.eq_ignore_ascii_case(known).then_some(Known).ok_or("another text")
+            text.eq_ignore_ascii_case(known)
+                .then_some(UuidOrTime)
+                .ok_or("another text")
         }
     }
 
-    impl<const TIME: bool> From<Known<TIME>> for String {
-        fn from(_: Known<TIME>) -> Self {
+    impl<const TIME: bool> From<UuidOrTime<TIME>> for String {
+        fn from(_: UuidOrTime<TIME>) -> Self {
             if TIME { "2026-05-01T09:30:00Z" } else { ID }.to_owned()
         }
     }
@@ -85,18 +88,24 @@ mod tests {
     struct Number(i32);
 
     #[test]
-    fn a_type_is_known_by_what_it_reads_and_writes() {
+    fn infers_key_type_from_serde_behavior() {
         assert_eq!(
-            (part::<String>(), part::<char>(), part::<bool>()),
+            (key_type::<String>(), key_type::<char>(), key_type::<bool>()),
             ("string", "string", "string")
         );
-        assert_eq!((part::<u8>(), part::<i64>(), part::<u64>()), ("int", "int", "int"));
-        assert_eq!((part::<NonZeroU16>(), part::<Number>()), ("int", "int"));
         assert_eq!(
-            (part::<f64>(), part::<u128>(), part::<i128>()),
+            (key_type::<u8>(), key_type::<i64>(), key_type::<u64>()),
+            ("int", "int", "int")
+        );
+        assert_eq!((key_type::<NonZeroU16>(), key_type::<Number>()), ("int", "int"));
+        assert_eq!(
+            (key_type::<f64>(), key_type::<u128>(), key_type::<i128>()),
             ("string", "string", "string")
         );
-        assert_eq!((part::<Known<false>>(), part::<Known<true>>()), ("uuid", "time"));
-        assert_eq!(part::<std::net::IpAddr>(), "string");
+        assert_eq!(
+            (key_type::<UuidOrTime<false>>(), key_type::<UuidOrTime<true>>()),
+            ("uuid", "time")
+        );
+        assert_eq!(key_type::<std::net::IpAddr>(), "string");
     }
 }

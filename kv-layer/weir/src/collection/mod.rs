@@ -1,9 +1,9 @@
 //! Typed collections: the rows of a topic as a Rust struct.
 //!
-//! [`field`], [`condition`] and [`order`] are what closures in queries get and give; [`key`] and [`stored`] turn rows into records
-//! and back; [`table`], [`bulk`] and [`query`] are the methods; [`stream`] gives rows one by one; [`row_decoding`] is how rows are
-//! searched. [`select`], [`aggregate`] and [`join`] end queries in a [`prepared_query`]; [`version`] reads rows of older types and
-//! [`upgrade`] writes them anew; [`cached`] keeps rows in memory.
+//! [`field`], [`condition`] and [`order`] define the types used in query closures. [`key`], [`stored`] and
+//! [`row_decoding`] convert between rows and records. [`table`], [`bulk`], [`query`] and [`stream`] implement the
+//! operations; [`select`], [`aggregate`] and [`join`] produce a [`prepared_query`]. [`version`] reads rows of older
+//! schema versions, [`upgrade`] rewrites them, and [`cached`] is the row cache.
 
 mod aggregate;
 mod bulk;
@@ -91,7 +91,7 @@ pub(crate) fn key_text<T: Row>(key: T::Key<'_>) -> model::Result<Vec<u8>> {
 /// ```
 pub use weir_derive::Collection;
 
-/// What the code of `#[derive(Collection)]` names.
+/// Items used by the code that `#[derive(Collection)]` generates.
 #[doc(hidden)]
 pub mod __derive {
     pub use model::{Error, Index, Result, Value};

@@ -1,4 +1,4 @@
-//! In which order a query gives its rows.
+//! Typed sort orders.
 
 use std::marker::PhantomData;
 

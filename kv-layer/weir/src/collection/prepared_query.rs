@@ -5,14 +5,15 @@ use std::pin::Pin;
 
 use model::{Page, Result};
 
-/// Work in a box: its type does not lie within the futures of programs, whose compiler would give up for their depth.
-pub(super) type Work<O> = Pin<Box<dyn Future<Output = Result<O>> + Send>>;
+/// Boxed to keep the type out of the application's futures, which could otherwise exceed the compiler's recursion
+/// limit.
+pub(super) type QueryFuture<O> = Pin<Box<dyn Future<Output = Result<O>> + Send>>;
 
 /// A query with a single result, such as a sum. Await it to run it.
 #[must_use = "a query runs when it is awaited"]
 pub struct Answer<O> {
-    pub(super) run: Work<O>,
-    pub(super) explain: Work<String>,
+    pub(super) run: QueryFuture<O>,
+    pub(super) explain: QueryFuture<String>,
 }
 
 impl<O> Answer<O> {
@@ -40,9 +41,9 @@ impl<O> fmt::Debug for Answer<O> {
 /// A query with one result for each row. Await it to get a `Vec`.
 #[must_use = "a query runs when it is awaited"]
 pub struct Answers<O> {
-    /// It is told whether a page is wanted.
-    pub(super) run: Box<dyn FnOnce(bool) -> Work<Page<O>> + Send>,
-    pub(super) explain: Work<String>,
+    /// The argument is true if the caller needs a cursor for the next page.
+    pub(super) run: Box<dyn FnOnce(bool) -> QueryFuture<Page<O>> + Send>,
+    pub(super) explain: QueryFuture<String>,
 }
 
 impl<O> Answers<O> {

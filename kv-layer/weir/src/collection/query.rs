@@ -1,12 +1,12 @@
-//! Queries: what `find` gives, goes on with `order_by` and `limit`, and ends with `.await`.
+//! The query builder that `find` and `all` return.
 
 use std::marker::PhantomData;
 use std::pin::Pin;
 
 use model::{Condition, Cursor, Find, Page, Result, Shape};
 
-use super::prepared_query::Work;
-use super::row_decoding::Typed;
+use super::prepared_query::QueryFuture;
+use super::row_decoding::TypedShape;
 use super::stream::Stream;
 use super::{OrderBy, Row, key_fields};
 use crate::KvIn;
@@ -21,24 +21,23 @@ use crate::backend::Table;
 #[must_use = "a query runs when it is awaited"]
 #[derive(Debug)]
 pub struct Query<T> {
-    pub(super) of: Source,
-    /// What to search for, or why a value in its condition cannot be compared with.
+    pub(super) source: Source,
+    /// The query, or the error from converting one of its operands.
     pub(super) find: Result<Find>,
     rows: PhantomData<fn() -> T>,
 }
 
-/// Where it searches.
+/// Whether a query runs directly on a table or within a transaction.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     Table(Table),
-    /// In a transaction.
-    In(KvIn),
+    Transaction(KvIn),
 }
 
 impl<T> Clone for Query<T> {
     fn clone(&self) -> Self {
         Query {
-            of: self.of.clone(),
+            source: self.source.clone(),
             find: self.find.clone(),
             rows: PhantomData,
         }
@@ -46,9 +45,9 @@ impl<T> Clone for Query<T> {
 }
 
 impl<T: Row> Query<T> {
-    pub(crate) fn new(of: Source, condition: Result<Condition>) -> Self {
+    pub(crate) fn new(source: Source, condition: Result<Condition>) -> Self {
         Query {
-            of,
+            source,
             find: condition.map(|condition| Find::keyed(condition, key_fields::<T>())),
             rows: PhantomData,
         }
@@ -109,50 +108,50 @@ impl<T: Row> Query<T> {
         self.rows(true).await
     }
 
-    /// The rows; where it `is_page`, in an order and with the place to go on from.
-    pub(super) fn rows(self, is_page: bool) -> Work<Page<T>> {
+    /// Runs the query. If `is_page`, the rows are sorted and come with a cursor.
+    pub(super) fn rows(self, is_page: bool) -> QueryFuture<Page<T>> {
         Box::pin(async move {
             let find = self.find.as_ref().map_err(Clone::clone)?;
-            let shape = Typed::<T>::new(&find.condition, &find.order);
+            let shape = TypedShape::<T>::new(&find.condition, &find.order);
             self.fetch(shape, is_page).await
         })
     }
 
-    /// The same in any shape.
+    /// Like `rows`, but decodes with the given shape.
     pub(super) async fn fetch<S: Shape>(self, shape: S, is_page: bool) -> Result<Page<S::Row>> {
         let find = self.find?;
-        match &self.of {
+        match &self.source {
             Source::Table(table) if is_page => table.page(&find, shape).await,
             Source::Table(table) => Ok(Page::new(table.find(&find, shape).await?, None)),
-            Source::In(rows) => rows.page(&find, shape).await,
+            Source::Transaction(rows) => rows.page(&find, shape).await,
         }
     }
 
-    /// Explains a search whose rows may come in any order, with a line that says what becomes of them.
-    pub(super) fn explain_set(&self, then: String) -> Work<String> {
+    /// The plan of a query whose row order does not matter, followed by `step`.
+    pub(super) fn explain_unordered(&self, step: String) -> QueryFuture<String> {
         let query = self.clone().with(|find| *find = find.as_set());
-        let then = match self.of {
-            Source::Table(_) => then,
-            Source::In(_) => then.replace("where the rows are", "in the transaction, which reads the rows"),
+        let step = match self.source {
+            Source::Table(_) => step,
+            Source::Transaction(_) => step.replace("where the rows are", "in the transaction, which reads the rows"),
         };
-        Box::pin(async move { Ok(format!("{}\n{then}", query.explain().await?)) })
+        Box::pin(async move { Ok(format!("{}\n{step}", query.explain().await?)) })
     }
 
     /// Counts the matching rows, including those that cannot be decoded as `T`.
     pub async fn count(self) -> Result<u64> {
         let find = self.find?;
-        let shape = Typed::<T>::new(&find.condition, &[]);
-        match &self.of {
+        let shape = TypedShape::<T>::new(&find.condition, &[]);
+        match &self.source {
             Source::Table(table) => table.count(&find, shape).await,
-            Source::In(rows) => rows.count(&find, shape).await,
+            Source::Transaction(rows) => rows.count(&find, shape).await,
         }
     }
 
     /// Describes the query and its plan without running it.
     pub async fn explain(self) -> Result<String> {
-        let table = match &self.of {
+        let table = match &self.source {
             Source::Table(table) => table,
-            Source::In(rows) => rows.table(),
+            Source::Transaction(rows) => rows.table(),
         };
         table.explain(&self.find?).await
     }

@@ -7,26 +7,27 @@ use model::{AsStored, Condition, KeyFields, KvRow, Order, Picker, Result, Shape,
 
 use super::{Row, key_fields, stored, version};
 
-/// Rows of the type `T` as a broker sees them, which does not know it.
+/// The untyped shape of `T`'s rows, as a broker sees them.
 pub(super) fn as_stored<T: Row>() -> AsStored {
     AsStored::new(Values::Json, key_fields::<T>())
 }
 
-/// Rows of the type `T`.
-pub(super) struct Typed<T> {
-    /// The key's fields, and how they are found in a row, where condition or order name one: the value may lack them, or have others.
+/// The [`Shape`] that decodes rows as `T`.
+pub(super) struct TypedShape<T> {
+    /// The key fields and their extractor, if the condition or order uses them. The stored value may omit or contradict
+    /// them.
     key: Option<(KeyFields, Picker)>,
-    /// Rows of older versions are looked at as what they become.
+    /// Convert rows of older versions before evaluating the condition.
     converts: bool,
     rows: PhantomData<fn(&T)>,
 }
 
-impl<T: Row> Typed<T> {
+impl<T: Row> TypedShape<T> {
     pub(super) fn new(condition: &Condition, order: &[Order]) -> Self {
         let key = key_fields::<T>();
-        let asks = !order.is_empty() || condition.fields().into_iter().any(|field| key.paths().contains(field));
-        Typed {
-            key: asks.then(|| {
+        let uses_key = !order.is_empty() || condition.fields().into_iter().any(|field| key.paths().contains(field));
+        TypedShape {
+            key: uses_key.then(|| {
                 let picker = Picker::new(key.paths());
                 (key, picker)
             }),
@@ -35,41 +36,41 @@ impl<T: Row> Typed<T> {
         }
     }
 
-    /// For who gets rows of older versions whatever they have, and so can ask the condition of what they become.
+    /// Evaluates the condition after version conversion. The caller must receive rows of older versions unfiltered.
     pub(super) fn converted(condition: &Condition) -> Self {
-        Typed {
+        TypedShape {
             converts: T::FROM_OLDER.is_some(),
             ..Self::new(condition, &[])
         }
     }
 }
 
-impl<T: Row> Shape for Typed<T> {
+impl<T: Row> Shape for TypedShape<T> {
     type Row = T;
 
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
         if self.converts && !version::is_current::<T>(value) {
-            let row: T = stored::read(key, value)?;
-            return Ok(Some(version::marked::<T>(stored::json(&row)?).into()));
+            let row: T = stored::decode(key, value)?;
+            return Ok(Some(version::stamp::<T>(stored::to_json(&row)?).into()));
         }
         let has_key = match &self.key {
             Some((fields, picker)) => {
-                let found = picker.pick(value).map_err(|error| stored::unfit(key, error))?;
+                let found = picker.pick(value).map_err(|error| stored::decode_error(key, error))?;
                 fields.agree(key, &found)
             }
             None => true,
         };
         Ok(Some(match has_key {
             true => Cow::Borrowed(value),
-            false => Cow::Owned(stored::completed::<T>(key, value)?),
+            false => Cow::Owned(stored::with_key_fields::<T>(key, value)?),
         }))
     }
 
     fn read(&self, row: KvRow) -> Result<T> {
-        stored::read(&row.key, &row.value)
+        stored::decode(&row.key, &row.value)
     }
 
-    /// The key's fields decide between equal rows, by their types.
+    /// Breaks ties by the typed values of the key fields.
     fn whole_order(&self, order: &[Order]) -> Vec<Order> {
         model::by_key_at_last(order, &key_fields::<T>())
     }

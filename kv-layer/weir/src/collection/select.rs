@@ -1,4 +1,4 @@
-//! Queries that give some fields of each row, or some rows by chance.
+//! Projections and random samples.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
@@ -20,22 +20,22 @@ impl<T: Row> Query<T> {
         O: DeserializeOwned + Send + 'static,
         S: Selection<T>,
     {
-        let chosen = fields(&T::handles(&[])).chosen();
-        // A transaction rests on whole rows.
-        let wanted = chosen.columns.iter().map(|column| column.field.clone());
-        let wanted = wanted.chain(version::column::<T>().map(|column| column.field));
-        let select = matches!(self.of, Source::Table(_)).then(|| Select(wanted.collect()));
+        let selection = fields(&T::handles(&[])).chosen();
+        // A transaction needs whole rows, so the projection is pushed down only outside of one.
+        let paths = selection.columns.iter().map(|column| column.field.clone());
+        let paths = paths.chain(version::column::<T>().map(|column| column.field));
+        let select = matches!(self.source, Source::Table(_)).then(|| Select(paths.collect()));
         let query = self.clone();
-        let shape = Selected::<T, O> {
+        let shape = Projection::<T, O> {
             stored: as_stored::<T>(),
-            chosen,
+            selection,
             select: select.clone(),
             types: PhantomData,
         };
         Answers {
             explain: Box::pin(async move {
-                let search = query.explain().await?;
-                Ok(select.map(|select| select.explain(&search)).unwrap_or(search))
+                let plan = query.explain().await?;
+                Ok(select.map(|select| select.explain(&plan)).unwrap_or(plan))
             }),
             run: Box::new(move |is_page| Box::pin(self.fetch(shape, is_page))),
         }
@@ -44,33 +44,33 @@ impl<T: Row> Query<T> {
     /// Returns a uniform random sample of `rows` rows (at most 10,000), or all rows if there are no more than that.
     pub fn sample(self, rows: usize) -> Answer<Vec<T>> {
         Answer {
-            explain: self.explain_set(Sample::explain(rows)),
+            explain: self.explain_unordered(Sample::explain(rows)),
             run: Box::pin(async move {
                 let find = self.find?;
                 let mut sample = Sample::new(rows, RandomState::new().hash_one(()))?;
-                let drawn = match &self.of {
+                let sampled = match &self.source {
                     Source::Table(table) => table.sample(&find, as_stored::<T>(), rows).await?,
-                    Source::In(within) => {
-                        let found = within.page(&find, as_stored::<T>()).await?.rows;
+                    Source::Transaction(tx) => {
+                        let found = tx.page(&find, as_stored::<T>()).await?.rows;
                         found.iter().try_for_each(|row| sample.add(row))?;
                         sample.into_rows()
                     }
                 };
-                stored::read_found(&find, drawn)
+                stored::decode_results(&find, sampled)
             }),
         }
     }
 }
 
-/// Some fields of rows `T`, as an `O`.
-struct Selected<T, O> {
+/// The [`Shape`] that decodes the selected fields of a `T` as an `O`.
+struct Projection<T, O> {
     stored: AsStored,
-    chosen: Chosen,
+    selection: Chosen,
     select: Option<Select>,
     types: PhantomData<fn(&T) -> O>,
 }
 
-impl<T: Row, O: DeserializeOwned> Shape for Selected<T, O> {
+impl<T: Row, O: DeserializeOwned> Shape for Projection<T, O> {
     type Row = O;
 
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
@@ -78,20 +78,20 @@ impl<T: Row, O: DeserializeOwned> Shape for Selected<T, O> {
     }
 
     fn read(&self, row: KvRow) -> Result<O> {
-        let fields = RawFields::of(&row.value).map_err(|error| stored::unfit(&row.key, error))?;
+        let fields = RawFields::of(&row.value).map_err(|error| stored::decode_error(&row.key, error))?;
         version::check_current::<T>(&row.key, &fields)?;
         let read = |missing_list: &'static str| {
-            let columns = self.chosen.columns.iter().zip(&self.chosen.are_lists);
+            let columns = self.selection.columns.iter().zip(&self.selection.are_lists);
             let values = columns.map(|(column, is_list)| match fields.at(&column.field) {
                 Some(value) => Cow::Borrowed(value.get()),
                 None if *is_list => Cow::Borrowed(missing_list),
                 None => Cow::Owned(serde_json::Value::from(&column.missing).to_string()),
             });
-            self.chosen.read(&values.collect::<Vec<_>>())
+            self.selection.decode(&values.collect::<Vec<_>>())
         };
-        // A list that a row lacks is empty, unless it is read as an `Option`.
+        // A missing list decodes as `None` if the type allows it, and otherwise as empty.
         let read = read("null").or_else(|_| read("[]"));
-        read.map_err(|reason| stored::unfit(&row.key, reason))
+        read.map_err(|reason| stored::decode_error(&row.key, reason))
     }
 
     fn whole_order(&self, order: &[Order]) -> Vec<Order> {

@@ -34,7 +34,7 @@ pub trait Selection<R> {
 #[derive(Debug, Clone)]
 pub struct Chosen {
     pub(super) columns: Vec<Column>,
-    /// Which of them are lists.
+    /// For each column, whether it is a list.
     pub(super) are_lists: Vec<bool>,
     is_tuple: bool,
 }
@@ -48,8 +48,8 @@ impl Chosen {
         }
     }
 
-    /// Reads what stands at the fields, each as JSON.
-    pub(super) fn read<O: DeserializeOwned>(&self, values: &[impl AsRef<str>]) -> Result<O, String> {
+    /// Deserializes the fields' JSON values as `O`.
+    pub(super) fn decode<O: DeserializeOwned>(&self, values: &[impl AsRef<str>]) -> Result<O, String> {
         let values: Vec<_> = values.iter().map(AsRef::as_ref).collect();
         let read = match self.is_tuple {
             true => serde_json::from_str(&format!("[{}]", values.join(","))),
@@ -60,8 +60,8 @@ impl Chosen {
                 true => " (use an `Option` for a field that can be missing)",
                 false => "",
             };
-            let (fields, wanted) = (Column::text(&self.columns), std::any::type_name::<O>());
-            format!("{fields} cannot be read as {wanted}{advice}: {error}")
+            let (fields, type_name) = (Column::text(&self.columns), std::any::type_name::<O>());
+            format!("{fields} cannot be read as {type_name}{advice}: {error}")
         })
     }
 }
@@ -78,7 +78,7 @@ impl<R, V: Plain + ?Sized> Selection<R> for List<R, V> {
     }
 }
 
-/// Makes tuples selections: the one of all these types, and each shorter one.
+/// Implements `Selection` for the tuple of these types, and for each shorter tuple.
 macro_rules! tuples {
     () => {};
     ($first:ident $($rest:ident)*) => {

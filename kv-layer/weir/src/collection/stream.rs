@@ -1,4 +1,4 @@
-//! Rows that a query gives one by one.
+//! Streams query results by fetching them page by page.
 
 use std::vec::IntoIter;
 
@@ -6,30 +6,28 @@ use model::Result;
 
 use super::{Query, Row};
 
-/// Rows that are fetched at first.
-const FIRST: usize = 1_000;
-/// Then it is twice as many each time, for an index is looked through anew, up to so many.
-const MAX: usize = 64_000;
+const FIRST_PAGE_ROWS: usize = 1_000;
+/// The page size doubles up to this limit, because each page scans the index again.
+const MAX_PAGE_ROWS: usize = 64_000;
 
 /// The rows of a query, one at a time: `while let Some(user) = users.next().await`. A sorted query fetches all rows at once.
 #[derive(Debug)]
 pub struct Stream<T> {
-    /// What is still to be asked for.
-    rest: Option<Query<T>>,
+    /// The query for the next page, if any.
+    next_query: Option<Query<T>>,
     rows: IntoIter<T>,
-    /// So many more are wanted.
-    wanted: usize,
-    /// So many are fetched next.
-    at_once: usize,
+    /// Rows left before the query's limit is reached.
+    remaining: usize,
+    page_size: usize,
 }
 
 impl<T: Row> Stream<T> {
     pub(super) fn new(query: Query<T>) -> Self {
         Stream {
-            wanted: query.find.as_ref().map_or(1, |find| find.limit.unwrap_or(usize::MAX)),
-            rest: Some(query),
+            remaining: query.find.as_ref().map_or(1, |find| find.limit.unwrap_or(usize::MAX)),
+            next_query: Some(query),
             rows: Vec::new().into_iter(),
-            at_once: FIRST,
+            page_size: FIRST_PAGE_ROWS,
         }
     }
 
@@ -39,13 +37,13 @@ impl<T: Row> Stream<T> {
             if let Some(row) = self.rows.next() {
                 return Some(Ok(row));
             }
-            let query = self.rest.take()?;
+            let query = self.next_query.take()?;
             let is_sorted = query.find.as_ref().is_ok_and(|find| !find.order.is_empty());
             let count = match is_sorted {
-                true => self.wanted,
-                false => self.wanted.min(self.at_once),
+                true => self.remaining,
+                false => self.remaining.min(self.page_size),
             };
-            self.at_once = (2 * self.at_once).min(MAX);
+            self.page_size = (2 * self.page_size).min(MAX_PAGE_ROWS);
             let page = match count {
                 0 => return None,
                 usize::MAX => query.clone().page().await,
@@ -55,8 +53,8 @@ impl<T: Row> Stream<T> {
                 Ok(page) => page,
                 Err(error) => return Some(Err(error)),
             };
-            self.wanted = self.wanted.saturating_sub(page.rows.len());
-            self.rest = page.next.map(|next| query.after(next));
+            self.remaining = self.remaining.saturating_sub(page.rows.len());
+            self.next_query = page.next.map(|next| query.after(next));
             self.rows = page.rows.into_iter();
         }
     }

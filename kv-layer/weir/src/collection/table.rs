@@ -1,4 +1,4 @@
-//! The rows of one topic as a Rust type.
+//! [`Collection`], a table of Rust structs.
 
 use std::marker::PhantomData;
 use std::time::{Duration, SystemTime};
@@ -32,9 +32,9 @@ pub struct Stored<T> {
 }
 
 impl<T: Row> Stored<T> {
-    pub(crate) fn read(key: &[u8], entry: Entry) -> Result<Self> {
+    pub(crate) fn decode(key: &[u8], entry: Entry) -> Result<Self> {
         Ok(Stored {
-            row: stored::read(key, &entry.value)?,
+            row: stored::decode(key, &entry.value)?,
             revision: entry.revision,
             written: entry.written,
             expires: entry.expires,
@@ -60,19 +60,19 @@ impl<T> Collection<T> {
 impl<T: Row> Collection<T> {
     /// Inserts or overwrites a row, without a per-row TTL, and returns its new revision.
     pub async fn put(&self, row: &T) -> Result<Revision> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.kv.put(key, value).await
     }
 
     /// Inserts or overwrites a row that expires after `ttl`. An expired row is invisible at once and deleted soon after.
     pub async fn put_with_ttl(&self, row: &T, ttl: Duration) -> Result<Revision> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.kv.put_with_ttl(key, value, ttl).await
     }
 
     /// Inserts a row that expires after `ttl`, such as a lease. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert_with_ttl(&self, row: &T, ttl: Duration) -> Result<Revision> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.kv.insert_with_ttl(key, value, ttl).await
     }
 
@@ -88,14 +88,14 @@ impl<T: Row> Collection<T> {
 
     /// Inserts a row. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert(&self, row: &T) -> Result<Revision> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.kv.insert(key, value).await
     }
 
     /// Compare-and-set: overwrites a row that is still at `revision`, and keeps its expiry time. Fails with
     /// [`Error::Conflict`](crate::Error::Conflict) if the row was written or deleted since.
     pub async fn replace(&self, row: &T, revision: Revision) -> Result<Revision> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.kv.replace(key, value, revision).await
     }
 
@@ -116,9 +116,9 @@ impl<T: Row> Collection<T> {
         let key = T::key_of(key).text()?;
         let entry = self
             .kv
-            .update(&key, |value| stored::changed(&key, value, &mut change))
+            .update(&key, |value| stored::modify(&key, value, &mut change))
             .await?;
-        stored::read(&key, &entry.value)
+        stored::decode(&key, &entry.value)
     }
 
     /// Deletes a row if it is still at `revision`. Returns whether it was deleted.
@@ -133,7 +133,7 @@ impl<T: Row> Collection<T> {
 
     /// Writes many rows with shared disk syncs. This is not atomic: after an error some rows may have been written.
     pub async fn put_many<'a>(&self, rows: impl IntoIterator<Item = &'a T>) -> Result<Vec<Revision>> {
-        let rows = rows.into_iter().map(stored::written).collect::<Result<Vec<_>>>()?;
+        let rows = rows.into_iter().map(stored::encode).collect::<Result<Vec<_>>>()?;
         self.kv.put_many(rows).await
     }
 
@@ -141,14 +141,14 @@ impl<T: Row> Collection<T> {
     pub async fn get(&self, key: T::Key<'_>) -> Result<Option<T>> {
         let key = T::key_of(key).text()?;
         let value = self.kv.get(&key).await?;
-        value.map(|value| stored::read(&key, &value)).transpose()
+        value.map(|value| stored::decode(&key, &value)).transpose()
     }
 
     /// Returns the rows with these keys, in the same order.
     pub async fn get_many<'a>(&self, keys: impl IntoIterator<Item = T::Key<'a>>) -> Result<Vec<Option<T>>> {
         let keys = keys.into_iter().map(key_text::<T>).collect::<Result<Vec<_>>>()?;
         let values = self.kv.get_many(&keys).await?;
-        stored::read_each(&keys, values)
+        stored::decode_each(&keys, values)
     }
 
     /// Returns whether a row with this key exists.
@@ -160,7 +160,7 @@ impl<T: Row> Collection<T> {
     pub async fn entry(&self, key: T::Key<'_>) -> Result<Option<Stored<T>>> {
         let key = T::key_of(key).text()?;
         let entry = self.kv.entry(&key).await?;
-        entry.map(|entry| Stored::read(&key, entry)).transpose()
+        entry.map(|entry| Stored::decode(&key, entry)).transpose()
     }
 
     /// Lists the table's indexes, such as `city+age` and `email:unique`.

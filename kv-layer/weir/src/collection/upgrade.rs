@@ -1,4 +1,4 @@
-//! Rows of older versions are written anew while the program goes on.
+//! Rewrites rows of older schema versions in the background.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,7 @@ pub struct Upgrade {
 #[derive(Debug, Default)]
 struct Outcome {
     result: Option<Result<u64>>,
-    waits: Option<Waker>,
+    waker: Option<Waker>,
 }
 
 /// Publishes the result when it is dropped, even if a conversion panics.
@@ -37,11 +37,14 @@ impl<T: Row> Collection<T> {
     /// If the result is [`Error::Decode`], all rows that can be converted have been written.
     pub fn upgrade(&self) -> Upgrade {
         let (rows, outcome) = (self.clone(), Arc::<Mutex<Outcome>>::default());
-        let teller = CompletionGuard {
+        let guard = CompletionGuard {
             outcome: outcome.clone(),
             result: None,
         };
-        let work = Background::start("weir-upgrade", async move { teller.tell(rows.rewrite_older().await) });
+        let work = Background::start(
+            "weir-upgrade",
+            async move { guard.complete(rows.rewrite_older().await) },
+        );
         if let Err(error) = &work {
             lock(&outcome).result = Some(Err(error.clone()));
         }
@@ -57,13 +60,13 @@ impl Future for Upgrade {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<u64>> {
         let mut outcome = lock(&self.outcome);
-        outcome.waits = Some(context.waker().clone());
+        outcome.waker = Some(context.waker().clone());
         outcome.result.clone().map_or(Poll::Pending, Poll::Ready)
     }
 }
 
 impl CompletionGuard {
-    fn tell(mut self, result: Result<u64>) {
+    fn complete(mut self, result: Result<u64>) {
         self.result = Some(result);
     }
 }
@@ -73,10 +76,10 @@ impl Drop for CompletionGuard {
         let panicked = || Err(Error::invalid("a row's conversion or before_write panicked"));
         let mut outcome = lock(&self.outcome);
         outcome.result = Some(self.result.take().unwrap_or_else(panicked));
-        let waits = outcome.waits.take();
+        let waker = outcome.waker.take();
         drop(outcome);
-        if let Some(waits) = waits {
-            waits.wake();
+        if let Some(waker) = waker {
+            waker.wake();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A node without sockets, its threads, and its tables.
+//! Startup and shutdown of an embedded database.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -20,43 +20,41 @@ use super::maintenance::Maintenance;
 use super::topic_settings::EmbeddedSettings;
 use crate::declared_indexes::DeclaredIndexes;
 
-/// The id of a new node: a broker's default.
+/// The id of a new node, the same as a broker's default.
 const NODE_ID: i32 = 1;
-/// Kept free on the disk, so that deletions have room when it is full.
+/// Disk space reserved so that deletes still succeed on a full disk.
 const RESERVE_BYTES: u64 = 64 << 20;
 /// Size of the write-ahead ring. A program's data directory is often small, so it is less than a broker's.
 const RING_BYTES: u64 = 16 << 20;
-/// Files that are open at once where the system does not say how many may be.
-const FEW_DESCRIPTORS: usize = 1024;
+/// Assumed if the system reports no limit on open files.
+const DEFAULT_FILE_LIMIT: usize = 1024;
 
-/// A database, which stops in order when the last who has it lets it go.
+/// An embedded database, which shuts down cleanly when the last reference is dropped.
 pub(crate) struct Database {
     tables: Arc<Tables>,
     node: Arc<Node>,
-    given: DeclaredIndexes<tables::DeclaredIndexes>,
-    ending: Option<Shutdown>,
+    declared_indexes: DeclaredIndexes<tables::DeclaredIndexes>,
+    shutdown: Option<Shutdown>,
 }
 
 impl Database {
-    /// Opens the database in a directory, which is made if it is missing. One process at a time can have it.
+    /// Opens the database, creating the directory if needed, and locks it against other processes.
     pub(crate) fn open(dir: &Path) -> Result<Arc<Self>> {
         let failed = |error: std::io::Error| Error::Unavailable(format!("{}: {error}", dir.display()));
         std::fs::create_dir_all(dir).map_err(failed)?;
-        // Errors name files as the user can find them, and a change of the working directory moves nothing.
+        // Use an absolute path, for clear error messages and in case the working directory changes.
         let dir = dir.canonicalize().map_err(failed)?;
         let lock = DirLock::acquire(&dir).map_err(|error| match &error {
             LockError::Held { .. } => Error::Locked(error.to_string()),
             LockError::Io { .. } => Error::Unavailable(error.to_string()),
         })?;
-        let allowed = getrlimit(Resource::Nofile).current;
-        let allowed = allowed.map_or(FEW_DESCRIPTORS, |allowed| {
-            usize::try_from(allowed).unwrap_or(usize::MAX)
-        });
-        let disk = RealDisk::new(host_limits::open_files(allowed));
+        let limit = getrlimit(Resource::Nofile).current;
+        let limit = limit.map_or(DEFAULT_FILE_LIMIT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        let disk = RealDisk::new(host_limits::open_files(limit));
         Self::start(Arc::new(disk), &dir, Some(lock))
     }
 
-    /// A database in memory, for tests: it goes with the last clone.
+    /// Creates a database on a simulated in-memory disk, for tests.
     pub(crate) fn memory() -> Result<Arc<Self>> {
         Self::start(Arc::new(SimulatedDisk::new(0)), Path::new("/data"), None)
     }
@@ -81,25 +79,25 @@ impl Database {
         if lock.is_some() {
             node.use_rings(RingSettings::on_demand(RING_BYTES));
         }
-        let mut ending = Shutdown {
+        let mut shutdown = Shutdown {
             tables: None,
             maintenance: None,
             threads: None,
             node: node.clone(),
             lock,
         };
-        ending.threads = Some(NodeThreads::start(&node).map_err(unavailable)?);
+        shutdown.threads = Some(NodeThreads::start(&node).map_err(unavailable)?);
         let tables = Arc::new(Tables::new(node.clone(), &config));
         node.set_observer(Arc::new(TableObserver(Arc::downgrade(&tables))));
         tables::register_alone(&node)?;
         tables::block_on(tables.recover());
-        ending.tables = Some(tables.clone());
-        ending.maintenance = Some(Maintenance::start(&node, &tables, &config).map_err(unavailable)?);
+        shutdown.tables = Some(tables.clone());
+        shutdown.maintenance = Some(Maintenance::start(&node, &tables, &config).map_err(unavailable)?);
         Ok(Arc::new(Database {
             tables,
             node,
-            given: DeclaredIndexes::default(),
-            ending: Some(ending),
+            declared_indexes: DeclaredIndexes::default(),
+            shutdown: Some(shutdown),
         }))
     }
 
@@ -107,9 +105,9 @@ impl Database {
         &self.tables
     }
 
-    /// To which topic of this name these indexes were given from here.
-    pub(crate) fn given(&self, topic: &str, indexes: &[Index]) -> Arc<tables::DeclaredIndexes> {
-        self.given.of(topic, &Index::text(indexes))
+    /// Tracks the topic on which this database has already created these indexes.
+    pub(crate) fn declared_indexes(&self, topic: &str, indexes: &[Index]) -> Arc<tables::DeclaredIndexes> {
+        self.declared_indexes.entry(topic, &Index::text(indexes))
     }
 }
 
@@ -138,19 +136,19 @@ impl TopicObserver for TableObserver {
 
 impl Drop for Database {
     fn drop(&mut self) {
-        let Some(ending) = self.ending.take() else { return };
-        // Whoever is woken by one of the node's own threads may be the last to hold the database. That thread cannot wait for
-        // itself.
-        let is_own = std::thread::current()
+        let Some(shutdown) = self.shutdown.take() else { return };
+        // A node thread can drop the last reference when it wakes a task. It cannot join itself, so shut down on a new
+        // thread.
+        let on_node_thread = std::thread::current()
             .name()
             .is_some_and(|name| name.starts_with("weir-"));
-        if is_own {
+        if on_node_thread {
             let end = std::thread::Builder::new().name("weir-end".to_owned());
-            let ending = Arc::new(Mutex::new(Some(ending)));
-            let to_end = ending.clone();
-            if end.spawn(move || drop(to_end.lock().take())).is_err() {
-                // Where no thread can be had, the next start finds what a kill would have left.
-                std::mem::forget(ending);
+            let shutdown = Arc::new(Mutex::new(Some(shutdown)));
+            let shared = shutdown.clone();
+            if end.spawn(move || drop(shared.lock().take())).is_err() {
+                // Skip the shutdown. The next start recovers as after a crash.
+                std::mem::forget(shutdown);
             }
         }
     }
@@ -162,19 +160,19 @@ struct Shutdown {
     maintenance: Option<Maintenance>,
     threads: Option<NodeThreads>,
     node: Arc<Node>,
-    /// Kept until the end.
+    /// Held until the shutdown is complete.
     lock: Option<DirLock>,
 }
 
 impl Drop for Shutdown {
     fn drop(&mut self) {
-        // So that the next start finds nothing to look after.
+        // Finish pending housekeeping, so that none is left for the next start.
         if let Some(tables) = &self.tables {
             tables.housekeep();
         }
         self.node.begin_end();
         drop((self.maintenance.take(), self.threads.take()));
-        // What is in memory has no next start.
+        // An in-memory database is never reopened, so its tables need not save their state.
         if let Some(tables) = self.tables.take().filter(|_| self.lock.is_some()) {
             tables.stop();
         }

@@ -10,48 +10,47 @@ use node::{CleanerSettings, Node};
 use parking_lot::{Condvar, Mutex};
 use tables::Tables;
 
-/// Between two looks at what is due.
-const HOUSEKEEPING: Duration = Duration::from_millis(20);
-/// Until rows go that have ended.
-const ENDING: Duration = Duration::from_secs(1);
-/// Until what the disk has refused is tried again, and the scrub goes on.
-const RETRY: Duration = Duration::from_secs(2);
-/// The longest that the cleaner leaves a log that is due.
-const CLEANING: Duration = Duration::from_secs(15);
-/// Bytes that the cleaner handles before it looks whether it is to end.
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
+/// How often expired rows are deleted.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often failed disk operations are retried and the scrubber runs.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the cleaner checks for logs to compact.
+const CLEANER_INTERVAL: Duration = Duration::from_secs(15);
+/// Bytes that the cleaner processes between checks for shutdown.
 const STEP_BYTES: u64 = 16 << 20;
 
-/// The threads. Dropping this stops them.
+/// The maintenance threads. Dropping this stops them.
 pub(crate) struct Maintenance {
-    ending: Arc<StopSignal>,
+    stop: Arc<StopSignal>,
     threads: Vec<JoinHandle<()>>,
 }
 
 #[derive(Default)]
 struct StopSignal {
-    has_come: Mutex<bool>,
-    woken: Condvar,
+    is_set: Mutex<bool>,
+    condvar: Condvar,
 }
 
 impl StopSignal {
-    /// Waits so long, or until the end; whether that has come.
-    fn wait(&self, time: Duration) -> bool {
-        let mut has_come = self.has_come.lock();
-        if !*has_come {
-            self.woken.wait_for(&mut has_come, time);
+    /// Waits for the signal or the timeout. Returns whether the signal is set.
+    fn wait(&self, timeout: Duration) -> bool {
+        let mut is_set = self.is_set.lock();
+        if !*is_set {
+            self.condvar.wait_for(&mut is_set, timeout);
         }
-        *has_come
+        *is_set
     }
 
-    fn has_come(&self) -> bool {
-        *self.has_come.lock()
+    fn is_set(&self) -> bool {
+        *self.is_set.lock()
     }
 }
 
 impl Maintenance {
     pub(crate) fn start(node: &Arc<Node>, tables: &Arc<Tables>, config: &NodeConfig) -> io::Result<Self> {
         let mut maintenance = Maintenance {
-            ending: Arc::default(),
+            stop: Arc::default(),
             threads: Vec::new(),
         };
         let secret = rand::random();
@@ -64,32 +63,34 @@ impl Maintenance {
             secret,
         };
         let (rate, interval_ms) = (config.log.scrub_bytes_per_second, config.log.scrub_interval_ms);
-        maintenance.every(HOUSEKEEPING, "weir-housekeep", node, |node, _| node.housekeep())?;
+        maintenance.spawn_periodic(HOUSEKEEPING_INTERVAL, "weir-housekeep", node, |node, _| {
+            node.housekeep()
+        })?;
         let tables = tables.clone();
-        maintenance.every(ENDING, "weir-ending", node, move |_, _| tables.housekeep())?;
-        maintenance.every(RETRY, "weir-retry", node, move |node, _| {
+        maintenance.spawn_periodic(EXPIRY_INTERVAL, "weir-ending", node, move |_, _| tables.housekeep())?;
+        maintenance.spawn_periodic(RETRY_INTERVAL, "weir-retry", node, move |node, _| {
             node.retry_refused();
             if rate > 0 {
-                node.scrubber().run(rate * RETRY.as_secs(), interval_ms);
+                node.scrubber().run(rate * RETRY_INTERVAL.as_secs(), interval_ms);
             }
         })?;
-        maintenance.every(CLEANING, "weir-clean", node, move |node, ending| {
-            clean(node, &cleaner, ending)
+        maintenance.spawn_periodic(CLEANER_INTERVAL, "weir-clean", node, move |node, stop| {
+            clean(node, &cleaner, stop)
         })?;
         Ok(maintenance)
     }
 
-    fn every(
+    fn spawn_periodic(
         &mut self,
-        time: Duration,
+        interval: Duration,
         name: &str,
         node: &Arc<Node>,
         work: impl Fn(&Node, &StopSignal) + Send + 'static,
     ) -> io::Result<()> {
-        let (node, ending) = (node.clone(), self.ending.clone());
+        let (node, stop) = (node.clone(), self.stop.clone());
         let run = move || {
-            while !ending.wait(time) {
-                work(&node, &ending);
+            while !stop.wait(interval) {
+                work(&node, &stop);
             }
         };
         self.threads.push(Builder::new().name(name.to_owned()).spawn(run)?);
@@ -97,23 +98,23 @@ impl Maintenance {
     }
 }
 
-/// They end, each within a step.
+/// Each thread exits after its current step.
 impl Drop for Maintenance {
     fn drop(&mut self) {
-        *self.ending.has_come.lock() = true;
-        self.ending.woken.notify_all();
+        *self.stop.is_set.lock() = true;
+        self.stop.condvar.notify_all();
         for thread in self.threads.drain(..) {
-            // A thread that has panicked has said so.
+            // A panic has already been printed.
             let _ = thread.join();
         }
     }
 }
 
-/// Cleans all logs that are due.
-fn clean(node: &Node, settings: &CleanerSettings, ending: &StopSignal) {
+/// Compacts all logs that are due.
+fn clean(node: &Node, settings: &CleanerSettings, stop: &StopSignal) {
     while let Some(mut round) = node.cleaner().begin(settings) {
         loop {
-            if ending.has_come() {
+            if stop.is_set() {
                 node.cleaner().abandon(round);
                 return;
             }

@@ -1,4 +1,4 @@
-//! The side that has the rows in this process: a node without sockets, and its tables.
+//! The embedded backend: an in-process node without sockets, and its tables.
 
 mod database;
 mod maintenance;
@@ -15,19 +15,19 @@ use tables::Topic;
 pub(crate) use database::Database;
 pub(crate) use watch::Watch;
 
-/// The rows of one topic.
+/// A table of an embedded database.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     topic: Topic,
-    /// The database stays as long as somebody has a table of it.
+    /// Keeps the database open.
     db: Arc<Database>,
 }
 
 impl Table {
     pub(crate) fn new(db: &Arc<Database>, topic: &str, values: Values, keys: KeyFormat, indexes: Vec<Index>) -> Self {
-        let given = db.given(topic, &indexes);
+        let declared = db.declared_indexes(topic, &indexes);
         let topic = Topic::new(db.tables().clone(), topic, values, indexes);
-        let topic = topic.with_keys(keys).with_given(given);
+        let topic = topic.with_keys(keys).with_given(declared);
         Table {
             topic: match values {
                 Values::Json => topic.for_json(),
@@ -37,42 +37,41 @@ impl Table {
         }
     }
 
-    /// The same for who only reads, and means this state of it.
-    pub(crate) fn reading(mut self, reading: model::Reading) -> Self {
+    /// Returns a handle for reads in this read mode.
+    pub(crate) fn with_read_mode(mut self, reading: model::Reading) -> Self {
         self.topic = self.topic.reading(reading);
         self
     }
 
-    /// The topic itself.
     pub(crate) fn topic(&self) -> Topic {
         self.topic.clone()
     }
 
     /// All rows, in no particular order.
     pub(crate) async fn scan(&self) -> Result<Rows> {
-        Ok(self.read(self.topic.scan().await?))
+        Ok(self.wrap_rows(self.topic.scan().await?))
     }
 
-    /// The rows whose keys begin with `prefix`, in their order.
-    pub(crate) async fn walk(&self, prefix: &[u8]) -> Result<Rows> {
-        Ok(self.read(self.topic.walk(prefix, None).await?))
+    /// The rows whose keys start with `prefix`, in key order.
+    pub(crate) async fn scan_prefix(&self, prefix: &[u8]) -> Result<Rows> {
+        Ok(self.wrap_rows(self.topic.walk(prefix, None).await?))
     }
 
-    /// The indexes that the topic has, with those that its rows' type gives it.
+    /// The topic's indexes, including those that the row type declares.
     pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
         self.topic.exists().await?;
         Ok(self.topic.indexes())
     }
 
-    /// All changes are told: there is no way that they could be spared.
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], _only: Option<&Find>) -> Result<Watch> {
+    /// Ignores the filter, because there is no network traffic to save.
+    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], _filter: Option<&Find>) -> Result<Watch> {
         Ok(Watch {
             watch: self.topic.watch(from, prefix).await?,
             _db: self.db.clone(),
         })
     }
 
-    fn read(&self, rows: tables::Rows) -> Rows {
+    fn wrap_rows(&self, rows: tables::Rows) -> Rows {
         Rows {
             rows,
             _db: self.db.clone(),
@@ -80,7 +79,6 @@ impl Table {
     }
 }
 
-/// What a topic can do, its tables can.
 impl Deref for Table {
     type Target = Topic;
 
@@ -89,10 +87,10 @@ impl Deref for Table {
     }
 }
 
-/// Rows that are read one after the other.
+/// An iterator over scanned rows.
 pub(crate) struct Rows {
     rows: tables::Rows,
-    /// The database stays as long as somebody reads it.
+    /// Keeps the database open during the scan.
     _db: Arc<Database>,
 }
 

@@ -12,7 +12,7 @@ use node::metadata::image::Overrides;
 use node::{PartitionSettings, TopicSettings};
 use storage::log::LogConfig;
 
-/// No producer was idle for so long.
+/// Long enough that producer state never expires.
 const NEVER_MS: i64 = i64::MAX / 4;
 
 /// Topic settings in which only tables are cleaned.
@@ -82,7 +82,7 @@ mod tests {
             cleaned(&[("cleanup.policy", "compact"), ("kv.enable", "true")]),
             (false, true)
         );
-        // The policy may be that of the broker.
+        // The cleanup policy may come from the broker's defaults, with no topic override.
         assert_eq!(cleaned(&[("kv.enable", "true")]), (false, true));
     }
 }

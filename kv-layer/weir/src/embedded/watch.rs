@@ -1,4 +1,4 @@
-//! Watching a table of this process.
+//! Watches on an embedded table.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use tables::yield_now;
 
 use super::Database;
 
-/// What becomes of the rows of a table.
+/// A stream of a table's changes.
 pub(crate) struct Watch {
     pub(super) watch: tables::Watch,
-    /// The database stays as long as somebody watches.
+    /// Keeps the database open during the watch.
     pub(super) _db: Arc<Database>,
 }
 
@@ -27,8 +27,8 @@ impl Watch {
         }
     }
 
-    /// The place behind the last change.
-    pub(crate) fn place(&self) -> WatchPlace {
+    /// The position after the last change.
+    pub(crate) fn position(&self) -> WatchPlace {
         self.watch.place()
     }
 }

@@ -1,4 +1,4 @@
-//! The committed positions of watcher groups. Without a broker there is no coordinator of groups, so their places are rows of a
+//! The committed positions of watcher groups. An embedded database has no group coordinator, so they are stored in a
 //! table.
 
 use model::{Precondition, Result, Values, WatchPlace};
@@ -6,23 +6,23 @@ use tables::Topic;
 
 use super::Table;
 
-/// It is made by the first confirmation. A key is `TOPIC/GROUP`, a value the place as text.
-const PLACES: &str = "_weir_watches";
+/// Created by the first commit. Keys are `TOPIC/GROUP`, and values are cursors as text.
+const POSITIONS_TOPIC: &str = "_weir_watches";
 
 impl Table {
-    pub(crate) async fn confirmed(&self, group: &str) -> Result<Option<WatchPlace>> {
-        let (places, key) = self.row_of(group);
-        let row = places.get(key.as_bytes()).await?;
+    pub(crate) async fn committed_position(&self, group: &str) -> Result<Option<WatchPlace>> {
+        let (table, key) = self.table_and_key(group);
+        let row = table.get(key.as_bytes()).await?;
         row.map(|row| String::from_utf8_lossy(&row.value).parse()).transpose()
     }
 
-    pub(crate) async fn confirm(&self, group: &str, place: &WatchPlace) -> Result<()> {
-        let ((places, key), place) = (self.row_of(group), place.to_string().into());
-        places.put(key.as_bytes(), place, Precondition::None).await.map(drop)
+    pub(crate) async fn commit_position(&self, group: &str, position: &WatchPlace) -> Result<()> {
+        let ((table, key), position) = (self.table_and_key(group), position.to_string().into());
+        table.put(key.as_bytes(), position, Precondition::None).await.map(drop)
     }
 
-    fn row_of(&self, group: &str) -> (Topic, String) {
-        let places = Topic::new(self.db.tables().clone(), PLACES, Values::Bytes, Vec::new());
-        (places, format!("{}/{group}", self.name()))
+    fn table_and_key(&self, group: &str) -> (Topic, String) {
+        let table = Topic::new(self.db.tables().clone(), POSITIONS_TOPIC, Values::Bytes, Vec::new());
+        (table, format!("{}/{group}", self.name()))
     }
 }

@@ -1,4 +1,4 @@
-//! Addresses of servers.
+//! Broker addresses and connection settings.
 
 use std::fmt;
 
@@ -6,18 +6,20 @@ use model::{Error, Result};
 use security::client::{PROTOCOL, Settings};
 use security::{Properties, Protocol};
 
-/// The port of brokers where none is said.
-const PORT: u16 = 9092;
+const DEFAULT_PORT: u16 = 9092;
 
-/// Before an address: it speaks TLS.
+/// The address prefix that enables TLS.
 const HTTPS: &str = "https://";
 
-/// What the servers at these addresses are connected with. If one is to speak TLS, all are.
+/// The security settings for these addresses. An `https://` on any of them enables TLS for all.
 pub(super) fn settings(addresses: &str, mut properties: Properties) -> Result<Settings> {
     let is_https = addresses.contains(HTTPS);
     if is_https && properties.get(PROTOCOL).is_none() {
-        let logs_in = properties.iter().any(|(name, _)| name.starts_with("sasl."));
-        properties.set(PROTOCOL, if logs_in { Protocol::SaslSsl } else { Protocol::Ssl }.name());
+        let has_sasl = properties.iter().any(|(name, _)| name.starts_with("sasl."));
+        properties.set(
+            PROTOCOL,
+            if has_sasl { Protocol::SaslSsl } else { Protocol::Ssl }.name(),
+        );
     }
     let settings = Settings::new(&properties).map_err(|error| Error::invalid(error.to_string()))?;
     match is_https && !settings.has_tls() {
@@ -28,7 +30,6 @@ pub(super) fn settings(addresses: &str, mut properties: Properties) -> Result<Se
     }
 }
 
-/// Where a server is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Address {
     host: String,
@@ -36,24 +37,24 @@ pub(super) struct Address {
 }
 
 impl Address {
-    /// Reads addresses with commas between them: `localhost`, `10.0.0.7:9092`, `[::1]:9092`.
-    pub(super) fn list(text: &str) -> Result<Vec<Self>> {
-        text.split(',').map(|address| Self::read(address.trim())).collect()
+    /// Parses comma-separated addresses such as `localhost`, `10.0.0.7:9092` or `[::1]:9092`.
+    pub(super) fn parse_list(text: &str) -> Result<Vec<Self>> {
+        text.split(',').map(|address| Self::parse(address.trim())).collect()
     }
 
-    fn read(text: &str) -> Result<Self> {
-        let wrong = || {
+    fn parse(text: &str) -> Result<Self> {
+        let invalid = || {
             Error::invalid(format!(
                 "invalid address '{text}': expected HOST:PORT, such as localhost:9092"
             ))
         };
         let text = text.strip_prefix(HTTPS).map_or(text, |rest| rest.trim_end_matches('/'));
         let (host, port) = match text.rsplit_once(':') {
-            // An address of IPv6 without a port has colons, too.
+            // An IPv6 address contains colons even without a port.
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-                (host, port.parse().map_err(|_| wrong())?)
+                (host, port.parse().map_err(|_| invalid())?)
             }
-            _ => (text, PORT),
+            _ => (text, DEFAULT_PORT),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let is_host = |letter: char| letter.is_alphanumeric() || "-._:%".contains(letter);
@@ -62,7 +63,7 @@ impl Address {
                 host: host.to_owned(),
                 port,
             }),
-            false => Err(wrong()),
+            false => Err(invalid()),
         }
     }
 
@@ -89,8 +90,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read() {
-        let read = |text| Address::list(text).map(|list| list.iter().map(Address::to_string).collect::<Vec<_>>());
+    fn parses_addresses_and_rejects_malformed_ones() {
+        let read = |text| Address::parse_list(text).map(|list| list.iter().map(Address::to_string).collect::<Vec<_>>());
         for (text, expected) in [
             ("localhost", vec!["localhost:9092"]),
             ("a:1, b.example.org:2", vec!["a:1", "b.example.org:2"]),

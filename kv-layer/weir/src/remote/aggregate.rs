@@ -6,8 +6,8 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::Table;
-use super::json::{self, read};
-use super::search::{limited, words};
+use super::json::{self, parse};
+use super::search::{limit_param, params};
 
 #[derive(Deserialize)]
 struct SummaryResponse<'a> {
@@ -15,9 +15,10 @@ struct SummaryResponse<'a> {
     groups: &'a RawValue,
 }
 
-/// A broker refuses words that it does not know. Who has written none himself is told what that means.
-pub(super) fn too_old(error: Error) -> Error {
-    // The second wording is that of releases up to 7690576f.
+/// Turns an unknown-parameter error into advice to upgrade the broker, because the client generated the parameter, not
+/// the user.
+pub(super) fn hint_upgrade(error: Error) -> Error {
+    // Older brokers (up to 7690576f) use the second wording.
     let is_unknown = |reason: &str| {
         reason.starts_with("unknown parameter '") || reason.starts_with('\'') && reason.contains("' means nothing ")
     };
@@ -29,10 +30,10 @@ pub(super) fn too_old(error: Error) -> Error {
     }
 }
 
-/// The words that say which part of the rows is meant.
-fn part(find: &Find) -> Vec<(&'static str, Value)> {
+/// The query's `limit` and `after` parameters.
+fn range_params(find: &Find) -> Vec<(&'static str, Value)> {
     let after = find.after.as_ref().map(|after| ("after", json!(after.to_string())));
-    limited(find).into_iter().chain(after).collect()
+    limit_param(find).into_iter().chain(after).collect()
 }
 
 impl Table {
@@ -40,28 +41,28 @@ impl Table {
         let measured = Measure::ALL.map(|measure| (measure.word(), summary.measured(measure)));
         let lists = measured.into_iter().chain([("group", &summary.group[..])]);
         let lists = lists.filter(|(_, columns)| !columns.is_empty());
-        let mut more = part(find);
-        more.extend(lists.map(|(word, columns)| (word, json!(Column::text(columns)))));
-        more.extend(summary.skip_invalid.then_some(("skip_invalid", json!(true))));
+        let mut extra = range_params(find);
+        extra.extend(lists.map(|(name, columns)| (name, json!(Column::text(columns)))));
+        extra.extend(summary.skip_invalid.then_some(("skip_invalid", json!(true))));
         let text = match find.limit {
             Some(0) => None,
-            _ => self.search(words(find, &more)?).await?,
+            _ => self.search(params(find, &extra)?).await?,
         };
         match text {
-            Some(text) => Ok(read::<SummaryResponse<'_>>(&text)?.groups.get().to_owned()),
+            Some(text) => Ok(parse::<SummaryResponse<'_>>(&text)?.groups.get().to_owned()),
             None => Groups::new(summary).into_json(),
         }
     }
 
-    pub(crate) async fn sample(&self, find: &Find, _: AsStored, wanted: usize) -> Result<Vec<KvRow>> {
+    pub(crate) async fn sample(&self, find: &Find, _: AsStored, size: usize) -> Result<Vec<KvRow>> {
         if find.limit == Some(0) {
             return Ok(Vec::new());
         }
-        let mut more = part(find);
-        more.push(("sample", json!(wanted)));
-        let Some(text) = self.search(words(find, &more)?).await? else {
+        let mut extra = range_params(find);
+        extra.push(("sample", json!(size)));
+        let Some(text) = self.search(params(find, &extra)?).await? else {
             return Ok(Vec::new());
         };
-        read::<json::Page<'_>>(&text)?.rows.iter().map(JsonRow::row).collect()
+        parse::<json::Page<'_>>(&text)?.rows.iter().map(JsonRow::row).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! A thread of its own for what goes over the network, so that whoever asks needs no runtime.
+//! Runs all network I/O on a dedicated thread, so that callers need no async runtime.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -16,33 +16,33 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::address::{self, Address};
-use super::pool::{GivenTo, HttpRequest, Pool};
+use super::pool::{HttpRequest, IndexedTopic, Pool};
 use crate::declared_indexes::DeclaredIndexes;
 
-/// For a request and its whole answer: more than a server takes, so that its own words come first.
+/// Covers a request and its whole response. Longer than the broker's timeout, so that the broker's error arrives first.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// What all tables of a database share.
+/// The state shared by all tables of a remote database.
 #[derive(Debug)]
 pub(crate) struct Client {
     pool: Arc<Pool>,
     thread: Handle,
-    /// What the values of tables are that were written together.
-    known: Mutex<HashMap<Arc<str>, Values>>,
-    pub(super) given: DeclaredIndexes<GivenTo>,
-    /// The thread ends when this goes.
-    _end: oneshot::Sender<()>,
+    /// Caches the value formats of tables written in transactions.
+    formats: Mutex<HashMap<Arc<str>, Values>>,
+    pub(super) declared_indexes: DeclaredIndexes<IndexedTopic>,
+    /// Dropping this stops the network thread.
+    _shutdown: oneshot::Sender<()>,
 }
 
 impl Client {
-    /// Finds a server at one of these addresses that has tables.
+    /// Connects to one of the addresses, and checks that the broker serves tables.
     pub(crate) async fn connect(addresses: &str, properties: Properties) -> Result<Arc<Self>> {
         let client = Self::start(Pool::new(
-            Address::list(addresses)?,
+            Address::parse_list(addresses)?,
             address::settings(addresses, properties)?,
         ))?;
         let pool = client.pool.clone();
-        client.run(Box::pin(async move { pool.greet().await })).await?;
+        client.run(Box::pin(async move { pool.probe().await })).await?;
         Ok(Arc::new(client))
     }
 
@@ -66,9 +66,9 @@ impl Client {
         Ok(Client {
             pool: Arc::new(pool),
             thread,
-            known: Mutex::default(),
-            given: DeclaredIndexes::default(),
-            _end: end,
+            formats: Mutex::default(),
+            declared_indexes: DeclaredIndexes::default(),
+            _shutdown: end,
         })
     }
 
@@ -76,70 +76,70 @@ impl Client {
         &self.pool
     }
 
-    fn tables(&self) -> MutexGuard<'_, HashMap<Arc<str>, Values>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_formats(&self) -> MutexGuard<'_, HashMap<Arc<str>, Values>> {
+        self.formats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the values of a table are, if somebody has asked before.
-    pub(super) fn known(&self, topic: &str) -> Option<Values> {
-        self.tables().get(topic).copied()
+    pub(super) fn cached_format(&self, topic: &str) -> Option<Values> {
+        self.lock_formats().get(topic).copied()
     }
 
-    pub(super) fn remember(&self, topic: &Arc<str>, values: Values) {
-        self.tables().insert(topic.clone(), values);
+    pub(super) fn cache_format(&self, topic: &Arc<str>, values: Values) {
+        self.lock_formats().insert(topic.clone(), values);
     }
 
-    pub(super) fn forget(&self) {
-        self.tables().clear();
+    pub(super) fn clear_formats(&self) {
+        self.lock_formats().clear();
     }
 
-    /// Lets the thread do something that goes on by itself.
+    /// Spawns a detached task on the network thread.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.thread.spawn(work);
     }
 
-    /// Lets the thread do something, and waits for what comes of it. Who gives up waiting does not stop it.
+    /// Runs `work` on the network thread and returns its result. Dropping this future does not cancel the work.
     ///
-    /// The work is boxed: else its type, with all of HTTP and TLS, lies within each future of a program that awaits a table, whose
-    /// compiler then gives up for their depth.
+    /// Boxing keeps the HTTP and TLS types out of the application's futures, which could otherwise exceed the
+    /// compiler's recursion limit.
     async fn run<T: Send + 'static>(&self, work: Pin<Box<dyn Future<Output = Result<T>> + Send>>) -> Result<T> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.spawn(async move {
-            let done = timeout(REQUEST_TIMEOUT, work).await;
-            let _ = tell.send(done.unwrap_or(Err(Error::Timeout)));
+            let result = timeout(REQUEST_TIMEOUT, work).await;
+            let _ = sender.send(result.unwrap_or(Err(Error::Timeout)));
         });
-        told.await
+        receiver
+            .await
             .unwrap_or_else(|_| Err(Error::Unavailable("the client has been closed".to_owned())))
     }
 
-    /// Sends a request, and gives what is answered; `None` where there is no such table.
-    pub(super) async fn post(&self, question: HttpRequest) -> Result<Option<Bytes>> {
+    /// Sends a request and returns the response body, or `None` if the table does not exist.
+    pub(super) async fn post(&self, request: HttpRequest) -> Result<Option<Bytes>> {
         let pool = self.pool.clone();
-        let (status, body) = self.run(Box::pin(async move { pool.ask(&question).await })).await?;
-        accepted(status, body)
+        let (status, body) = self.run(Box::pin(async move { pool.call(&request).await })).await?;
+        check_response(status, body)
     }
 
-    /// The same for one that writes rows: it is repeated where its answer is lost, and counts once.
-    pub(super) async fn write(&self, question: HttpRequest) -> Result<Option<Bytes>> {
+    /// Like `post`, for writes. If the response is lost, the write is retried idempotently.
+    pub(super) async fn write(&self, request: HttpRequest) -> Result<Option<Bytes>> {
         let pool = self.pool.clone();
-        let (status, body) = self.run(Box::pin(async move { pool.write(question).await })).await?;
-        accepted(status, body)
+        let (status, body) = self.run(Box::pin(async move { pool.write(request).await })).await?;
+        check_response(status, body)
     }
 }
 
-/// The body of an answer, or the error that it tells; `None` where there is no such table.
-pub(super) fn accepted(status: StatusCode, body: Bytes) -> Result<Option<Bytes>> {
+/// Converts a response to its body or its error. Returns `None` if the table does not exist.
+pub(super) fn check_response(status: StatusCode, body: Bytes) -> Result<Option<Bytes>> {
     if status.is_success() {
         return Ok(Some(body));
     }
-    let told = serde_json::from_slice::<Map<String, Value>>(&body).unwrap_or_default();
-    if status == StatusCode::NOT_FOUND && told.contains_key("topic") {
+    let json = serde_json::from_slice::<Map<String, Value>>(&body).unwrap_or_default();
+    if status == StatusCode::NOT_FOUND && json.contains_key("topic") {
         return Ok(None);
     }
-    if let Some(error) = Error::from_json(&told) {
+    if let Some(error) = Error::from_json(&json) {
         return Err(error);
     }
-    let message = told.get("message").and_then(Value::as_str);
+    let message = json.get("message").and_then(Value::as_str);
     let message = message.map_or_else(|| format!("the broker responded with {status}"), str::to_owned);
     Err(match status.is_client_error() {
         true => Error::invalid(message),

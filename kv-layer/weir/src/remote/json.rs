@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-/// An end that is later than this is none, in seconds.
-const NEVER: f64 = 1e12;
-/// The server takes no time of nothing.
-const AT_ONCE: f64 = 1e-9;
+/// A TTL this long is treated as no expiry.
+const MAX_TTL_SECS: f64 = 1e12;
+/// The broker rejects a TTL of zero.
+const MIN_TTL_SECS: f64 = 1e-9;
 
 /// The body of `POST /kv/TABLE`. Without an operation, it creates the table.
 #[derive(Default, Serialize)]
@@ -86,7 +86,7 @@ pub(super) struct Write<'a> {
     expires: Option<u128>,
 }
 
-/// A key: text, or base64 where it is none.
+/// A key as a string, or as base64 if it is not UTF-8.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(super) enum Key<'a> {
@@ -112,7 +112,7 @@ impl<'a> From<&'a [u8]> for Key<'a> {
 }
 
 impl<'a> Write<'a> {
-    /// The row of this key gets a value, which who has `Json` gives as such.
+    /// Sends a JSON value inline, and any other value as base64.
     pub(super) fn put(key: &'a [u8], value: &'a [u8], values: Values) -> Result<Self> {
         let mut write = Write {
             key: key.into(),
@@ -128,12 +128,12 @@ impl<'a> Write<'a> {
         Ok(write)
     }
 
-    /// The same in a table that has such values, as a transaction says it.
-    pub(super) fn put_together(key: &'a [u8], value: &'a [u8], values: Values) -> Result<Self> {
+    /// Like `put`, for a transaction, which also sends base64 in the `put` field.
+    pub(super) fn put_in_commit(key: &'a [u8], value: &'a [u8], values: Values) -> Result<Self> {
         let mut write = Write::put(key, value, values)?;
         if let Some(base64) = write.bytes.take() {
             let text = RawValue::from_string(format!("\"{base64}\""));
-            write.put = Some(Cow::Owned(text.map_err(unreadable)?));
+            write.put = Some(Cow::Owned(text.map_err(bad_response)?));
         }
         Ok(write)
     }
@@ -154,7 +154,7 @@ impl<'a> Write<'a> {
         }
     }
 
-    /// Only the row's end changes.
+    /// Changes only the row's expiry.
     pub(super) fn touch(key: &'a [u8]) -> Self {
         Write {
             key: key.into(),
@@ -163,7 +163,7 @@ impl<'a> Write<'a> {
         }
     }
 
-    /// Where the request is not about one table alone.
+    /// Names the table, for requests that span several.
     pub(super) fn in_topic(mut self, topic: &'a str) -> Self {
         self.topic = Some(topic);
         self
@@ -179,11 +179,11 @@ impl<'a> Write<'a> {
         self
     }
 
-    pub(super) fn until(mut self, end: End) -> Self {
+    pub(super) fn expiry(mut self, end: End) -> Self {
         match end {
             End::Never => {}
             End::At(time) => self.expires = Some(since_1970(time).as_millis()),
-            End::After(ttl) => self.ttl = Some(ttl.as_secs_f64().max(AT_ONCE)).filter(|ttl| *ttl < NEVER),
+            End::After(ttl) => self.ttl = Some(ttl.as_secs_f64().max(MIN_TTL_SECS)).filter(|ttl| *ttl < MAX_TTL_SECS),
         }
         self
     }
@@ -193,14 +193,14 @@ fn since_1970(time: SystemTime) -> Duration {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Rows by their keys.
+/// The rows, in the order of the requested keys.
 #[derive(Deserialize)]
 pub(super) struct GetResponse<'a> {
     #[serde(borrow)]
     pub(super) rows: Vec<Option<JsonRow<'a>>>,
 }
 
-/// A page of a search.
+/// One page of query results.
 #[derive(Deserialize)]
 pub(super) struct Page<'a> {
     #[serde(borrow)]
@@ -213,24 +213,23 @@ pub(super) struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// What the search has surely seen, where that was asked for.
-    pub(super) fn seen(&self) -> Result<QuerySnapshot> {
+    /// The offsets up to which the query is guaranteed to have read. Present only if requested.
+    pub(super) fn snapshot(&self) -> Result<QuerySnapshot> {
         let ends = self.seen.iter().map(|end| end.parse::<Revision>());
         Ok(QuerySnapshot {
-            ends: ends.collect::<Result<_, _>>().map_err(unreadable)?,
+            ends: ends.collect::<Result<_, _>>().map_err(bad_response)?,
             keys: self.keys.parse()?,
         })
     }
 }
 
-/// What a table is.
 #[derive(Deserialize)]
-pub(super) struct Defined {
+pub(super) struct CreateResponse {
     pub(super) values: String,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Dropped {
+pub(super) struct DropIndexResponse {
     pub(super) dropped: bool,
 }
 
@@ -247,20 +246,19 @@ impl BatchResponse {
         self.results.into_iter().map(|result| {
             if result.contains_key("error") {
                 let error = Error::from_json(&result);
-                return Err(error.unwrap_or_else(|| unreadable("unknown error code")));
+                return Err(error.unwrap_or_else(|| bad_response("unknown error code")));
             }
             let revision = result.get("revision").and_then(Value::as_str);
-            let revision = revision.map(str::parse::<Revision>).transpose().map_err(unreadable)?;
+            let revision = revision.map(str::parse::<Revision>).transpose().map_err(bad_response)?;
             Ok((revision, result.get("value").and_then(Value::as_i64)))
         })
     }
 }
 
-/// Reads an answer.
-pub(super) fn read<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T> {
-    serde_json::from_slice(text).map_err(unreadable)
+pub(super) fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T> {
+    serde_json::from_slice(text).map_err(bad_response)
 }
 
-pub(super) fn unreadable(error: impl std::fmt::Display) -> Error {
+pub(super) fn bad_response(error: impl std::fmt::Display) -> Error {
     Error::Unavailable(format!("cannot parse the broker's response: {error}"))
 }

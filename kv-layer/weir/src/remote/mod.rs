@@ -22,18 +22,19 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 pub(crate) use client::Client;
 use hyper::Method;
 use json::{
-    BatchResponse, CommitBody, Defined, Dropped, GetResponse, Read, TableBody, Write, WriteResult, read, unreadable,
+    BatchResponse, CommitBody, CreateResponse, DropIndexResponse, GetResponse, Read, TableBody, Write, WriteResult,
+    bad_response, parse,
 };
-use pool::{GivenTo, HttpRequest};
+use pool::{HttpRequest, IndexedTopic};
 pub(crate) use rows::Rows;
 pub(crate) use search::Matches;
 pub(crate) use watch::Watch;
 
-/// The most rows of one request, and about the most bytes.
+/// Limits per request. The byte limit is approximate.
 const MAX_ROWS: usize = 1_000;
 const MAX_BYTES: usize = 4 << 20;
 
-/// The rows of one topic.
+/// A table on a broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     client: Arc<Client>,
@@ -41,28 +42,28 @@ pub(crate) struct Table {
     values: Values,
     keys: Arc<str>,
     indexes: Arc<str>,
-    /// Which topic has had them from here.
-    given: Arc<GivenTo>,
-    reading: model::Reading,
+    /// The topic on which this client has already created `indexes`.
+    indexed_topic: Arc<IndexedTopic>,
+    read_mode: model::Reading,
 }
 
 impl Table {
     pub(crate) fn new(client: &Arc<Client>, topic: &str, values: Values, keys: &KeyFormat, indexes: &[Index]) -> Self {
         let indexes = Index::text(indexes);
         Table {
-            given: client.given.of(topic, &indexes),
+            indexed_topic: client.declared_indexes.entry(topic, &indexes),
             client: client.clone(),
             topic: topic.into(),
             values,
             keys: keys.to_string().into(),
             indexes: indexes.into(),
-            reading: model::Reading::Newest,
+            read_mode: model::Reading::Newest,
         }
     }
 
-    /// The same for who only reads, and means this state of it. He gives the topic no indexes: that would need a leader.
-    pub(crate) fn reading(mut self, reading: model::Reading) -> Self {
-        (self.reading, self.indexes, self.given) = (reading, "".into(), Arc::default());
+    /// Returns a handle for reads in this read mode. It declares no indexes, because creating them needs a leader.
+    pub(crate) fn with_read_mode(mut self, reading: model::Reading) -> Self {
+        (self.read_mode, self.indexes, self.indexed_topic) = (reading, "".into(), Arc::default());
         self
     }
 
@@ -70,7 +71,7 @@ impl Table {
         &self.topic
     }
 
-    /// What the keys are where the table is made by this.
+    /// The key format that the table gets if this handle creates it.
     fn key_format(&self) -> Result<KeyFormat> {
         self.keys.parse()
     }
@@ -79,34 +80,34 @@ impl Table {
         format!("/kv/{}", percent_encode(self.topic.as_bytes(), NON_ALPHANUMERIC))
     }
 
-    /// The request, with what the table is where it is made by this.
-    fn question(&self, asked: TableBody<'_>) -> Result<HttpRequest> {
-        let asked = TableBody {
+    /// Builds a request, adding the table's definition in case the request creates the table.
+    fn request(&self, params: TableBody<'_>) -> Result<HttpRequest> {
+        let params = TableBody {
             values: self.values.to_string(),
             keys: &self.keys,
             indexes: &self.indexes,
-            given: self.given.id(),
-            follower: self.reading == model::Reading::Follower,
-            as_of: match self.reading {
+            given: self.indexed_topic.id(),
+            follower: self.read_mode == model::Reading::Follower,
+            as_of: match self.read_mode {
                 model::Reading::AsOf(as_of) => Some(as_of.to_string()),
                 model::Reading::Newest | model::Reading::Follower => None,
             },
-            ..asked
+            ..params
         };
-        let body = serde_json::to_vec(&asked).map_err(|error| Error::invalid(error.to_string()))?;
+        let body = serde_json::to_vec(&params).map_err(|error| Error::invalid(error.to_string()))?;
         Ok(HttpRequest {
             method: Method::POST,
             path: self.path(),
             body: body.into(),
-            only_reads: asked.writes.is_none() && asked.settings.is_none() && asked.drop_index.is_none(),
-            given: Some(self.given.clone()),
-            id: None,
+            read_only: params.writes.is_none() && params.settings.is_none() && params.drop_index.is_none(),
+            indexed_topic: Some(self.indexed_topic.clone()),
+            attempt: None,
         })
     }
 
-    /// `None` where there is no such table.
-    async fn ask(&self, asked: TableBody<'_>) -> Result<Option<Bytes>> {
-        self.client.post(self.question(asked)?).await
+    /// Returns `None` if the table does not exist.
+    async fn post(&self, body: TableBody<'_>) -> Result<Option<Bytes>> {
+        self.client.post(self.request(body)?).await
     }
 
     /// Reads rows by key; with `written`, the response also has the time of each write.
@@ -119,18 +120,18 @@ impl Table {
         let mut rows = Vec::with_capacity(keys.len());
         while rows.len() < keys.len() {
             let rest = &keys[rows.len()..];
-            let asked = TableBody {
+            let body = TableBody {
                 get: Some(rest.iter().take(MAX_ROWS).map(|key| (*key).into()).collect()),
                 written,
                 ..TableBody::default()
             };
-            let text = self.ask(asked).await?.ok_or_else(|| unreadable("no rows"))?;
-            // Where they are large there are fewer than were asked for.
-            let got: GetResponse<'_> = read(&text)?;
-            if got.rows.is_empty() || got.rows.len() > rest.len() {
-                return Err(unreadable("wrong number of rows"));
+            let text = self.post(body).await?.ok_or_else(|| bad_response("no rows"))?;
+            // If the rows are large, the broker returns fewer than requested.
+            let response: GetResponse<'_> = parse(&text)?;
+            if response.rows.is_empty() || response.rows.len() > rest.len() {
+                return Err(bad_response("wrong number of rows"));
             }
-            for row in &got.rows {
+            for row in &response.rows {
                 rows.push(row.as_ref().map(decode).transpose()?);
             }
         }
@@ -176,22 +177,22 @@ impl Table {
 
     async fn write_many(&self, writes: Vec<Write<'_>>) -> Result<Vec<Result<WriteResult>>> {
         let count = writes.len();
-        let asked = TableBody {
+        let body = TableBody {
             writes: Some(writes),
             ..TableBody::default()
         };
-        let text = self.client.write(self.question(asked)?).await?;
-        let text = text.ok_or_else(|| unreadable("no results"))?;
-        let results: Vec<_> = read::<BatchResponse>(&text)?.results().collect();
+        let text = self.client.write(self.request(body)?).await?;
+        let text = text.ok_or_else(|| bad_response("no results"))?;
+        let results: Vec<_> = parse::<BatchResponse>(&text)?.results().collect();
         match results.len() == count {
             true => Ok(results),
-            false => Err(unreadable("wrong number of results")),
+            false => Err(bad_response("wrong number of results")),
         }
     }
 
     async fn write(&self, write: Write<'_>) -> Result<WriteResult> {
         let mut results = self.write_many(vec![write]).await?;
-        results.pop().unwrap_or_else(|| Err(unreadable("no result")))
+        results.pop().unwrap_or_else(|| Err(bad_response("no result")))
     }
 
     pub(crate) async fn put_until(
@@ -201,8 +202,8 @@ impl Table {
         only_if: Precondition,
         end: End,
     ) -> Result<Revision> {
-        let write = Write::put(key, &value, self.values)?.only_if(only_if).until(end);
-        self.write(write).await?.0.ok_or_else(|| unreadable("no revision"))
+        let write = Write::put(key, &value, self.values)?.only_if(only_if).expiry(end);
+        self.write(write).await?.0.ok_or_else(|| bad_response("no revision"))
     }
 
     pub(crate) async fn put_many(&self, rows: impl IntoIterator<Item = (Bytes, Bytes)>) -> Result<Vec<Revision>> {
@@ -218,13 +219,13 @@ impl Table {
                 writes.push(Write::put(key, value, self.values)?);
             }
             for done in self.write_many(writes).await? {
-                revisions.push(done?.0.ok_or_else(|| unreadable("no revision"))?);
+                revisions.push(done?.0.ok_or_else(|| bad_response("no revision"))?);
             }
         }
         Ok(revisions)
     }
 
-    /// `change` runs here; again if somebody else has written the row meanwhile.
+    /// Runs `change` on the client, and again after each conflicting write.
     pub(crate) async fn update(&self, key: &[u8], mut change: impl FnMut(&KvRow) -> Result<Bytes>) -> Result<KvRow> {
         loop {
             let row = self.get(key).await?.ok_or_else(|| Error::NotFound {
@@ -248,7 +249,7 @@ impl Table {
     }
 
     pub(crate) async fn set_end(&self, key: &[u8], end: End) -> Result<bool> {
-        match self.write(Write::touch(key).until(end)).await {
+        match self.write(Write::touch(key).expiry(end)).await {
             Ok(_) => Ok(true),
             Err(Error::NotFound { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -257,7 +258,7 @@ impl Table {
 
     pub(crate) async fn increment(&self, key: &[u8], by: i64) -> Result<i64> {
         let (_, sum) = self.write(Write::add(key, by)).await?;
-        sum.ok_or_else(|| unreadable("no sum"))
+        sum.ok_or_else(|| bad_response("no sum"))
     }
 
     pub(crate) async fn delete(&self, key: &[u8], only_if: Precondition) -> Result<bool> {
@@ -265,100 +266,97 @@ impl Table {
         Ok(revision.is_some())
     }
 
-    /// Gives the topic other settings.
     pub(crate) async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
-        let asked = TableBody {
+        let body = TableBody {
             settings: Some(settings.iter().copied().collect()),
             ..TableBody::default()
         };
-        self.ask(asked).await?.map(drop).ok_or_else(|| self.no_topic())
+        self.post(body).await?.map(drop).ok_or_else(|| self.table_not_found())
     }
 
-    /// The indexes that the topic has.
     pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
-        self.search_stats().await
+        self.fetch_indexes().await
     }
 
-    /// Takes an index away; whether the topic had it.
+    /// Returns whether the index existed.
     pub(crate) async fn drop_index(&self, index: &Index) -> Result<bool> {
-        let asked = TableBody {
+        let body = TableBody {
             drop_index: Some(index.to_string()),
             ..TableBody::default()
         };
-        let text = self.ask(asked).await?.ok_or_else(|| self.no_topic())?;
-        Ok(read::<Dropped>(&text)?.dropped)
+        let text = self.post(body).await?.ok_or_else(|| self.table_not_found())?;
+        Ok(parse::<DropIndexResponse>(&text)?.dropped)
     }
 
-    pub(super) fn no_topic(&self) -> Error {
+    pub(super) fn table_not_found(&self) -> Error {
         Error::invalid(format!("table '{}' does not exist", self.topic))
     }
 
-    /// Tells what the table's values are, and makes it if it does not exist.
-    async fn define(&self) -> Result<Values> {
-        // Its type's indexes may still have to be given.
-        let is_given = self.indexes.is_empty() || self.given.id().is_some();
-        if let Some(values) = self.client.known(&self.topic).filter(|_| is_given) {
+    /// Creates the table if needed, and returns its value format.
+    async fn ensure_table(&self) -> Result<Values> {
+        // Bypass the cache until the row type's indexes have been created.
+        let has_indexes = self.indexes.is_empty() || self.indexed_topic.id().is_some();
+        if let Some(values) = self.client.cached_format(&self.topic).filter(|_| has_indexes) {
             return Ok(values);
         }
-        let text = self.ask(TableBody::default()).await?;
-        let defined: Defined = read(&text.ok_or_else(|| unreadable("no table"))?)?;
+        let text = self.post(TableBody::default()).await?;
+        let defined: CreateResponse = parse(&text.ok_or_else(|| bad_response("no table"))?)?;
         let values = defined.values.parse()?;
-        self.client.remember(&self.topic, values);
+        self.client.cache_format(&self.topic, values);
         Ok(values)
     }
 
-    /// Does all that is said of several tables of one server, or nothing.
+    /// Commits atomically across tables of one cluster.
     pub(crate) async fn commit_all(commits: Vec<(Table, Commit)>) -> Result<()> {
-        let mut together = CommitBody::default();
+        let mut tx = CommitBody::default();
         let Some((Table { client, .. }, _)) = commits.first() else {
             return Ok(());
         };
         for (table, commit) in &commits {
             let topic = table.name();
-            together.reads.extend(commit.reads.iter().map(|(key, revision)| Read {
+            tx.reads.extend(commit.reads.iter().map(|(key, revision)| Read {
                 topic,
                 key: key[..].into(),
                 revision: revision.map(|revision| revision.to_string()),
             }));
-            for searched in &commit.searches {
-                together.searches.push(search::rested_on(topic, searched)?);
+            for query in &commit.searches {
+                tx.searches.push(search::predicate_read(topic, query)?);
             }
-            // One that is made by this has to have the right values.
+            // Create any missing table first, so that it gets the right value format.
             let values = match commit.writes.iter().any(|write| write.value.is_some()) {
-                true => table.define().await?,
+                true => table.ensure_table().await?,
                 false => table.values,
             };
             for row in &commit.writes {
                 let write = match &row.value {
-                    Some(value) => Write::put_together(&row.key, value, values)?,
+                    Some(value) => Write::put_in_commit(&row.key, value, values)?,
                     None => Write::delete(&row.key),
                 };
-                together
-                    .writes
-                    .push(write.in_topic(topic).only_if(row.only_if).until(row.end));
+                tx.writes
+                    .push(write.in_topic(topic).only_if(row.only_if).expiry(row.end));
             }
         }
-        if together.reads.is_empty() && together.writes.is_empty() && together.searches.is_empty() {
+        if tx.reads.is_empty() && tx.writes.is_empty() && tx.searches.is_empty() {
             return Ok(());
         }
-        let body = serde_json::to_vec(&together).map_err(|error| Error::invalid(error.to_string()))?;
-        let only_reads = together.writes.is_empty();
-        let question = HttpRequest {
+        let body = serde_json::to_vec(&tx).map_err(|error| Error::invalid(error.to_string()))?;
+        let read_only = tx.writes.is_empty();
+        let request = HttpRequest {
             method: Method::POST,
             path: "/kv".to_owned(),
             body: body.into(),
-            only_reads,
-            given: None,
-            id: None,
+            read_only,
+            indexed_topic: None,
+            attempt: None,
         };
-        let done = match only_reads {
-            true => client.post(question).await,
-            false => client.write(question).await,
+        let result = match read_only {
+            true => client.post(request).await,
+            false => client.write(request).await,
         };
-        if matches!(done, Err(Error::Invalid { .. })) {
-            // A table may have been deleted, and made anew with other values.
-            client.forget();
+        if matches!(result, Err(Error::Invalid { .. })) {
+            // A table may have been recreated with a different value format.
+            client.clear_formats();
         }
-        done.map(drop)
+        result.map(drop)
     }
 }

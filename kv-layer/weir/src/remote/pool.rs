@@ -1,7 +1,7 @@
-//! Connections to the servers: each carries one request at a time, and is kept for the next.
+//! A pool of keep-alive connections to the brokers, each carrying one request at a time.
 //!
-//! A request is sent again only where that cannot do anything twice: if it surely did not reach a server, or only reads.
-//! Writes of rows are repeated with an id, by [`retry`](super::retry).
+//! A request is resent here only if it is read-only or definitely did not reach a broker. [`retry`](super::retry)
+//! retries row writes with an idempotency key.
 
 use std::error::Error as StdError;
 use std::net::IpAddr;
@@ -25,70 +25,67 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::address::Address;
-use super::client::accepted;
+use super::client::check_response;
 use super::retry::{Attempt, IdempotencyKeys};
 
-/// Requests that are under way at the same time; others wait for their turn.
+/// Limits concurrent requests; further requests wait.
 pub(super) const MAX_CONNECTIONS: usize = 64;
-/// A connection that was idle for longer is not used again: servers close such.
-const KEPT: Duration = Duration::from_secs(60);
-/// For one address to accept a connection.
-const CONNECT_TIME: Duration = Duration::from_secs(5);
-/// So long a server is looked for that accepts connections, as when one starts anew.
-const LOOKED_FOR: Duration = Duration::from_secs(10);
-/// Between two tries, at first and at last.
-pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
-pub(super) const LAST_PAUSE: Duration = Duration::from_secs(1);
+/// Connections idle for longer are discarded, because servers close idle connections.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Applies to each address separately.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to keep trying to reach a broker, for example during a restart.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const MIN_BACKOFF: Duration = Duration::from_millis(20);
+pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A request.
 #[derive(Debug, Clone)]
 pub(super) struct HttpRequest {
     pub(super) method: Method,
-    /// With what stands behind `?`.
+    /// Includes the query string.
     pub(super) path: String,
     pub(super) body: Bytes,
-    /// It changes nothing, and so can be sent again.
-    pub(super) only_reads: bool,
-    /// Remembers which topic has had its indexes by this.
-    pub(super) given: Option<Arc<GivenTo>>,
-    /// By this the server knows its repeats.
-    pub(super) id: Option<Attempt>,
+    /// Read-only requests are safe to resend.
+    pub(super) read_only: bool,
+    /// Records the topic on which this request created the declared indexes.
+    pub(super) indexed_topic: Option<Arc<IndexedTopic>>,
+    /// The idempotency key, by which the broker detects retries.
+    pub(super) attempt: Option<Attempt>,
 }
 
-/// The topic, by its id, that has had its indexes from here.
+/// The id of the topic on which this client has created its declared indexes.
 #[derive(Debug, Default)]
-pub(super) struct GivenTo(Mutex<Option<String>>);
+pub(super) struct IndexedTopic(Mutex<Option<String>>);
 
-impl GivenTo {
+impl IndexedTopic {
     pub(super) fn id(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// A server says in the head of its answer to which it has given them.
-    fn note(&self, answer: &Response<Incoming>) {
-        let id = answer.headers().get("weir-topic").and_then(|id| id.to_str().ok());
+    /// Takes the topic id from the `weir-topic` response header.
+    fn update(&self, response: &Response<Incoming>) {
+        let id = response.headers().get("weir-topic").and_then(|id| id.to_str().ok());
         if let Some(id) = id {
             *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
         }
     }
 }
 
-/// All connections.
 #[derive(Debug)]
 pub(super) struct Pool {
     addresses: Vec<Address>,
     security: Settings,
-    /// The place of the one that was reached last.
-    reached: AtomicUsize,
-    idle: Mutex<Vec<Idle>>,
-    turns: Semaphore,
+    /// Index in `addresses` of the last successful connection.
+    last_address: AtomicUsize,
+    idle: Mutex<Vec<IdleConnection>>,
+    permits: Semaphore,
     pub(super) idempotency: IdempotencyKeys,
 }
 
 type Sender = SendRequest<Full<Bytes>>;
 
 #[derive(Debug)]
-struct Idle {
+struct IdleConnection {
     connection: Connection,
     since: Instant,
 }
@@ -96,8 +93,8 @@ struct Idle {
 #[derive(Debug)]
 struct Connection {
     sender: Sender,
-    /// The place of its address.
-    to: usize,
+    /// Index into `Pool::addresses`.
+    broker: usize,
     server: IpAddr,
     driver: JoinHandle<hyper::Result<()>>,
 }
@@ -108,9 +105,9 @@ struct PendingResponse {
     connection: Connection,
 }
 
-/// Why a request was not answered.
+/// Why a request got no response.
 struct Failure {
-    /// It may have reached a server.
+    /// Whether the request may have reached a broker.
     was_sent: bool,
     reason: String,
 }
@@ -120,29 +117,29 @@ impl Pool {
         Pool {
             addresses,
             security,
-            reached: AtomicUsize::new(0),
+            last_address: AtomicUsize::new(0),
             idle: Mutex::default(),
-            turns: Semaphore::new(MAX_CONNECTIONS),
+            permits: Semaphore::new(MAX_CONNECTIONS),
             idempotency: IdempotencyKeys::new(),
         }
     }
 
-    /// Looks once whether a server answers that has tables.
-    pub(super) async fn greet(&self) -> Result<()> {
+    /// Checks, without retries, that a broker is reachable and serves tables.
+    pub(super) async fn probe(&self) -> Result<()> {
         let connection = self.connect().await.map_err(|reason| {
             Error::Unavailable(match reason.contains("TLS") {
                 true => reason,
                 false => format!("{reason}: start a broker (`weir serve`), or use another address"),
             })
         })?;
-        let address = &self.addresses[connection.to];
-        let question = HttpRequest {
+        let address = &self.addresses[connection.broker];
+        let request = HttpRequest {
             method: Method::GET,
             path: "/kv".to_owned(),
             body: Bytes::new(),
-            only_reads: true,
-            given: None,
-            id: None,
+            read_only: true,
+            indexed_topic: None,
+            attempt: None,
         };
         let no_tables = || {
             Error::Unavailable(format!(
@@ -151,12 +148,12 @@ impl Pool {
         };
         let authorization = self.security.authorization(connection.server).await;
         authorization.map_err(|error| Error::invalid(error.to_string()))?;
-        let answer = match self.send_on(connection, &question).await {
-            Ok(answer) => answer,
+        let pending = match self.send_on(connection, &request).await {
+            Ok(pending) => pending,
             Err(failure) if failure.reason.contains("TLS") => return Err(Error::Unavailable(failure.reason)),
             Err(_) => return Err(no_tables()),
         };
-        let status = answer.response.status();
+        let status = pending.response.status();
         if status == StatusCode::UNAUTHORIZED {
             return Err(Error::invalid(match self.security.sasl() {
                 Some(_) => format!("{address} rejected the login: wrong user name, password or token"),
@@ -165,12 +162,12 @@ impl Pool {
                 ),
             }));
         }
-        let body = answer.response.into_body().collect().await.map_err(|_| no_tables())?;
+        let body = pending.response.into_body().collect().await.map_err(|_| no_tables())?;
         let body = body.to_bytes();
         match serde_json::from_slice::<serde_json::Map<_, serde_json::Value>>(&body) {
-            // It names no table, and is told so.
+            // Expected, because the probe names no table.
             Ok(_) if status == StatusCode::NOT_FOUND => Ok(()),
-            Ok(_) => accepted(status, body).map(drop),
+            Ok(_) => check_response(status, body).map(drop),
             Err(_) if !self.security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => Err(
                 Error::invalid(format!("{address} uses TLS: prefix the address with https://")),
             ),
@@ -178,118 +175,126 @@ impl Pool {
         }
     }
 
-    /// The whole answer, with its status.
-    pub(super) async fn ask(&self, question: &HttpRequest) -> Result<(StatusCode, Bytes)> {
-        let turn = self.turns.acquire().await.ok();
-        let begun = Instant::now();
+    /// Sends a request and reads the whole response.
+    pub(super) async fn call(&self, request: &HttpRequest) -> Result<(StatusCode, Bytes)> {
+        let permit = self.permits.acquire().await.ok();
+        let started = Instant::now();
         loop {
-            let PendingResponse { response, connection } = self.begin(question).await?;
+            let PendingResponse { response, connection } = self.send_retrying(request).await?;
             let status = response.status();
             match response.into_body().collect().await {
                 Ok(body) => {
-                    self.keep(connection);
-                    drop(turn);
+                    self.release(connection);
+                    drop(permit);
                     return Ok((status, body.to_bytes()));
                 }
-                Err(_) if question.only_reads && begun.elapsed() < LOOKED_FOR => sleep(FIRST_PAUSE).await,
-                Err(error) => return Err(self.unanswered(question, &format!("the response was interrupted: {error}"))),
+                Err(_) if request.read_only && started.elapsed() < RECONNECT_TIMEOUT => sleep(MIN_BACKOFF).await,
+                Err(error) => return Err(self.no_response(request, &format!("the response was interrupted: {error}"))),
             }
         }
     }
 
-    /// An answer that is read bit by bit, on a connection of its own.
-    pub(super) async fn listen(&self, question: &HttpRequest) -> Result<Response<Incoming>> {
-        Ok(self.begin(question).await?.response)
+    /// Sends a request and returns the response for streaming. Its connection does not return to the pool.
+    pub(super) async fn stream(&self, request: &HttpRequest) -> Result<Response<Incoming>> {
+        Ok(self.send_retrying(request).await?.response)
     }
 
-    async fn begin(&self, question: &HttpRequest) -> Result<PendingResponse> {
-        let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
+    async fn send_retrying(&self, request: &HttpRequest) -> Result<PendingResponse> {
+        let (started, mut backoff) = (Instant::now(), MIN_BACKOFF);
         loop {
-            match self.send(question).await {
-                Ok(answer) => {
-                    question.given.iter().for_each(|given| given.note(&answer.response));
-                    return Ok(answer);
+            match self.send(request).await {
+                Ok(pending) => {
+                    request
+                        .indexed_topic
+                        .iter()
+                        .for_each(|topic| topic.update(&pending.response));
+                    return Ok(pending);
                 }
-                Err(failure) if failure.was_sent && !question.only_reads => {
-                    return Err(self.unanswered(question, &failure.reason));
+                Err(failure) if failure.was_sent && !request.read_only => {
+                    return Err(self.no_response(request, &failure.reason));
                 }
-                Err(failure) if begun.elapsed() >= LOOKED_FOR => return Err(Error::Unavailable(failure.reason)),
+                Err(failure) if started.elapsed() >= RECONNECT_TIMEOUT => {
+                    return Err(Error::Unavailable(failure.reason));
+                }
                 Err(_) => {}
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(LAST_PAUSE);
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// Sends it once: on a connection that is there, if one still takes it, else on a new one.
-    async fn send(&self, question: &HttpRequest) -> Result<PendingResponse, Failure> {
-        while let Some(connection) = self.idle() {
-            match self.send_on(connection, question).await {
+    /// Makes one attempt, on an idle connection if one still works, and otherwise on a new one.
+    async fn send(&self, request: &HttpRequest) -> Result<PendingResponse, Failure> {
+        while let Some(connection) = self.take_idle() {
+            match self.send_on(connection, request).await {
                 Err(Failure { was_sent: false, .. }) => {}
-                answer => return answer,
+                pending => return pending,
             }
         }
         let connection = self.connect().await.map_err(|reason| Failure {
             was_sent: false,
             reason,
         })?;
-        self.send_on(connection, question).await
+        self.send_on(connection, request).await
     }
 
-    async fn send_on(&self, mut connection: Connection, question: &HttpRequest) -> Result<PendingResponse, Failure> {
-        let address = &self.addresses[connection.to];
+    async fn send_on(&self, mut connection: Connection, request: &HttpRequest) -> Result<PendingResponse, Failure> {
+        let address = &self.addresses[connection.broker];
         let failure = |was_sent, reason: String| Failure { was_sent, reason };
-        let mut request = Request::builder();
+        let mut http = Request::builder();
         let authorization = self.security.authorization(connection.server).await;
         if let Some(authorization) = authorization.map_err(|error| failure(false, error.to_string()))? {
-            request = request.header(header::AUTHORIZATION, authorization);
+            http = http.header(header::AUTHORIZATION, authorization);
         }
-        if let Some(id) = &question.id {
-            request = id.sign(request);
+        if let Some(id) = &request.attempt {
+            http = id.add_headers(http);
         }
-        let request = request
-            .method(question.method.clone())
-            .uri(&question.path)
+        let http = http
+            .method(request.method.clone())
+            .uri(&request.path)
             .header(header::HOST, address.to_string())
-            .body(Full::new(question.body.clone()))
+            .body(Full::new(request.body.clone()))
             .map_err(|error| failure(true, error.to_string()))?;
         if let Err(error) = connection.sender.ready().await {
-            let reason = self.in_words(error, connection).await;
+            let reason = self.describe_error(error, connection).await;
             return Err(failure(false, format!("{address}: {reason}")));
         }
-        match connection.sender.try_send_request(request).await {
+        match connection.sender.try_send_request(http).await {
             Ok(response) => {
-                self.idempotency.note(response.status(), response.headers());
+                self.idempotency.detect_support(response.status(), response.headers());
                 Ok(PendingResponse { response, connection })
             }
             Err(mut error) => {
                 let was_sent = error.take_message().is_none();
-                let reason = self.in_words(error.into_error(), connection).await;
+                let reason = self.describe_error(error.into_error(), connection).await;
                 Err(failure(was_sent, format!("no response from {address}: {reason}")))
             }
         }
     }
 
-    /// Connects to the first address that accepts, beginning with the one that did last.
+    /// Tries each address in turn, starting with the last one that worked.
     async fn connect(&self) -> Result<Connection, String> {
-        let (first, mut problems) = (self.reached.load(Relaxed), Vec::new());
-        for turn in 0..self.addresses.len() {
-            let to = (first + turn) % self.addresses.len();
-            let address = &self.addresses[to];
-            match timeout(CONNECT_TIME, self.connect_to(to)).await {
+        let (first, mut problems) = (self.last_address.load(Relaxed), Vec::new());
+        for step in 0..self.addresses.len() {
+            let broker = (first + step) % self.addresses.len();
+            let address = &self.addresses[broker];
+            match timeout(CONNECT_TIMEOUT, self.connect_to(broker)).await {
                 Ok(Ok(connection)) => {
-                    self.reached.store(to, Relaxed);
+                    self.last_address.store(broker, Relaxed);
                     return Ok(connection);
                 }
                 Ok(Err(error)) => problems.push(format!("{address}: {error}")),
-                Err(_) => problems.push(format!("{address}: no connection within {} s", CONNECT_TIME.as_secs())),
+                Err(_) => problems.push(format!(
+                    "{address}: no connection within {} s",
+                    CONNECT_TIMEOUT.as_secs()
+                )),
             }
         }
         Err(format!("cannot connect to any broker: {}", problems.join("; ")))
     }
 
-    async fn connect_to(&self, to: usize) -> Result<Connection, Box<dyn StdError + Send + Sync>> {
-        let address = &self.addresses[to];
+    async fn connect_to(&self, broker: usize) -> Result<Connection, Box<dyn StdError + Send + Sync>> {
+        let address = &self.addresses[broker];
         let socket = TcpStream::connect((address.host(), address.port())).await?;
         let server = socket.peer_addr()?.ip();
         let stream = self.security.secure(socket, address.host()).await?;
@@ -297,14 +302,14 @@ impl Pool {
         let driver = tokio::spawn(driver);
         Ok(Connection {
             sender,
-            to,
+            broker,
             server,
             driver,
         })
     }
 
-    async fn in_words(&self, mut error: hyper::Error, connection: Connection) -> String {
-        // It has ended before the request, as when a certificate is refused, and knows why.
+    async fn describe_error(&self, mut error: hyper::Error, connection: Connection) -> String {
+        // The connection closed before the request, for example on a rejected certificate. Its driver has the cause.
         if error.is_canceled() || error.is_closed() {
             drop(connection.sender);
             error = connection.driver.await.ok().and_then(Result::err).unwrap_or(error);
@@ -318,20 +323,20 @@ impl Pool {
         }
     }
 
-    fn idle(&self) -> Option<Connection> {
+    fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.retain(|idle| idle.since.elapsed() < KEPT && !idle.connection.sender.is_closed());
+        idle.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT && !idle.connection.sender.is_closed());
         idle.pop().map(|idle| idle.connection)
     }
 
-    fn keep(&self, connection: Connection) {
+    fn release(&self, connection: Connection) {
         let since = Instant::now();
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.push(Idle { connection, since });
+        idle.push(IdleConnection { connection, since });
     }
 
-    fn unanswered(&self, question: &HttpRequest, reason: &str) -> Error {
-        Error::Unavailable(match question.only_reads {
+    fn no_response(&self, request: &HttpRequest, reason: &str) -> Error {
+        Error::Unavailable(match request.read_only {
             true => reason.to_owned(),
             false => format!("{reason}: the write may have been done; check before you retry"),
         })

@@ -15,21 +15,21 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::client::accepted;
-use super::pool::{FIRST_PAUSE, HttpRequest, LAST_PAUSE, MAX_CONNECTIONS, Pool};
+use super::client::check_response;
+use super::pool::{HttpRequest, MAX_BACKOFF, MAX_CONNECTIONS, MIN_BACKOFF, Pool};
 
-/// So long after its first try a write is sent again at most.
+/// Retries stop this long after the first attempt.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(25);
-/// What errors say after which a write may be there.
+/// Phrases in error messages which mean that the write may have been applied.
 const UNKNOWN_OUTCOME: [&str; 2] = ["may have been done", "has happened"];
 
 /// A client's pool of keys.
 #[derive(Debug)]
 pub(super) struct IdempotencyKeys {
-    /// Whether the server has said in its last answer that ids count. One of an earlier release would do a repeat twice.
-    are_known: AtomicBool,
+    /// Whether the broker's last response advertised idempotency keys. An older broker would apply a retry twice.
+    is_supported: AtomicBool,
     free: Mutex<Vec<Attempt>>,
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 /// One attempt of a request.
@@ -37,13 +37,12 @@ pub(super) struct IdempotencyKeys {
 pub(super) struct Attempt {
     key: Uuid,
     sequence: u64,
-    /// Since the first one, which alone has 0.
+    /// Time since the first attempt. Only the first attempt has 0.
     age_ms: u64,
 }
 
 impl Attempt {
-    /// Has a request say so.
-    pub(super) fn sign(&self, request: Builder) -> Builder {
+    pub(super) fn add_headers(&self, request: Builder) -> Builder {
         request
             .header("idempotency-key", self.key.to_string())
             .header("weir-sequence", self.sequence)
@@ -54,17 +53,17 @@ impl Attempt {
 impl IdempotencyKeys {
     pub(super) fn new() -> Self {
         IdempotencyKeys {
-            are_known: AtomicBool::new(false),
+            is_supported: AtomicBool::new(false),
             free: Mutex::default(),
-            turns: Semaphore::new(MAX_CONNECTIONS),
+            permits: Semaphore::new(MAX_CONNECTIONS),
         }
     }
 
-    /// Looks at the head of an answer.
-    pub(super) fn note(&self, status: StatusCode, headers: &HeaderMap) {
-        // Such a one can be a proxy's.
+    /// Records whether a response advertises idempotency keys.
+    pub(super) fn detect_support(&self, status: StatusCode, headers: &HeaderMap) {
+        // A 5xx response may come from a proxy.
         if !status.is_server_error() {
-            self.are_known
+            self.is_supported
                 .store(headers.contains_key("weir-repeats"), Ordering::Relaxed);
         }
     }
@@ -75,82 +74,82 @@ impl IdempotencyKeys {
 }
 
 impl Pool {
-    /// The whole answer to a request that writes rows, with its status.
-    pub(super) async fn write(&self, question: HttpRequest) -> Result<(StatusCode, Bytes)> {
-        if !self.idempotency.are_known.load(Ordering::Relaxed) {
-            return self.ask(&question).await;
+    /// Sends a write, with retries if the broker supports idempotency keys.
+    pub(super) async fn write(&self, request: HttpRequest) -> Result<(StatusCode, Bytes)> {
+        if !self.idempotency.is_supported.load(Ordering::Relaxed) {
+            return self.call(&request).await;
         }
-        let _turn = self.idempotency.turns.acquire().await.ok();
-        let before = self.idempotency.free().pop();
+        let _permit = self.idempotency.permits.acquire().await.ok();
+        let last = self.idempotency.free().pop();
         let first = Attempt {
-            key: before.map_or_else(Uuid::new_v4, |before| before.key),
-            sequence: before.map_or(1, |before| before.sequence + 1),
+            key: last.map_or_else(Uuid::new_v4, |last| last.key),
+            sequence: last.map_or(1, |last| last.sequence + 1),
             age_ms: 0,
         };
-        let answer = self.retry(question, first).await;
+        let response = self.retry(request, first).await;
         self.idempotency.free().push(first);
-        answer
+        response
     }
 
-    /// Tries until it is known what has become of the write, or the time is over.
-    async fn retry(&self, mut question: HttpRequest, mut next: Attempt) -> Result<(StatusCode, Bytes)> {
-        let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
+    /// Retries until the write's outcome is known or the timeout expires.
+    async fn retry(&self, mut request: HttpRequest, mut next: Attempt) -> Result<(StatusCode, Bytes)> {
+        let (started, mut backoff) = (Instant::now(), MIN_BACKOFF);
         loop {
-            question.id = Some(next);
-            let answer = self.ask(&question).await;
-            let is_repeat = next.age_ms > 0;
-            let (reason, is_reached) = match answer {
-                Ok((status, body)) if is_settled(status, &body, is_repeat) => return Ok((status, body)),
-                Ok((status, body)) => (reason_of(status, body), true),
-                Err(Error::Unavailable(reason)) if is_repeat || says_doubt(reason.as_bytes()) => {
-                    // Else a server was looked for long enough.
-                    let is_reached = says_doubt(reason.as_bytes());
+            request.attempt = Some(next);
+            let response = self.call(&request).await;
+            let is_retry = next.age_ms > 0;
+            let (reason, is_reached) = match response {
+                Ok((status, body)) if is_final(status, &body, is_retry) => return Ok((status, body)),
+                Ok((status, body)) => (error_reason(status, body), true),
+                Err(Error::Unavailable(reason)) if is_retry || is_ambiguous(reason.as_bytes()) => {
+                    // Otherwise no broker was reachable, and the pool has already retried connecting.
+                    let is_reached = is_ambiguous(reason.as_bytes());
                     (reason, is_reached)
                 }
                 Err(error) => return Err(error),
             };
-            if !is_reached || begun.elapsed() + pause > RETRY_TIMEOUT {
-                return Err(Error::Unavailable(match says_doubt(reason.as_bytes()) {
+            if !is_reached || started.elapsed() + backoff > RETRY_TIMEOUT {
+                return Err(Error::Unavailable(match is_ambiguous(reason.as_bytes()) {
                     true => reason,
                     false => {
                         format!("{reason}; an earlier attempt of the write may have been done; check before you retry")
                     }
                 }));
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(LAST_PAUSE);
-            next.age_ms = begun.elapsed().as_millis() as u64;
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
+            next.age_ms = started.elapsed().as_millis() as u64;
         }
     }
 }
 
-/// Whether an answer tells what has become of a write. That a repeat was not done says nothing of the tries before it.
-fn is_settled(status: StatusCode, body: &[u8], is_repeat: bool) -> bool {
+/// Whether a response determines the write's outcome. A rejected retry says nothing about earlier attempts.
+fn is_final(status: StatusCode, body: &[u8], is_retry: bool) -> bool {
     let is_unserved = match status.as_u16() {
-        // Rows that are written each for itself have their errors within.
-        200 => has(body, r#""error":"unavailable""#),
+        // A batch of independent writes reports per-row errors in the body.
+        200 => contains(body, r#""error":"unavailable""#),
         401 | 403 | 408 | 421 | 429 | 500 | 503 => true,
-        // Who says that has given up waiting for the write.
+        // The responder stopped waiting for the write, which may still be applied.
         502 | 504 => return false,
         _ => false,
     };
-    !(is_unserved && (is_repeat || says_doubt(body)))
+    !(is_unserved && (is_retry || is_ambiguous(body)))
 }
 
-fn reason_of(status: StatusCode, body: Bytes) -> String {
-    match accepted(status, body) {
+fn error_reason(status: StatusCode, body: Bytes) -> String {
+    match check_response(status, body) {
         Err(Error::Unavailable(reason)) => reason,
         Err(error) => error.to_string(),
         Ok(_) => "some of the rows are unavailable".to_owned(),
     }
 }
 
-fn says_doubt(text: &[u8]) -> bool {
-    UNKNOWN_OUTCOME.iter().any(|words| has(text, words))
+fn is_ambiguous(text: &[u8]) -> bool {
+    UNKNOWN_OUTCOME.iter().any(|phrase| contains(text, phrase))
 }
 
-fn has(text: &[u8], words: &str) -> bool {
-    str::from_utf8(text).is_ok_and(|text| text.contains(words))
+fn contains(text: &[u8], phrase: &str) -> bool {
+    str::from_utf8(text).is_ok_and(|text| text.contains(phrase))
 }
 
 #[cfg(test)]
@@ -158,9 +157,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_have_been_done_is_open_until_an_answer_says_what_was() {
+    fn ambiguous_responses_and_rejected_retries_are_not_final() {
         let settled = |status: u16, body: &str| {
-            [false, true].map(|is_repeat| is_settled(StatusCode::from_u16(status).unwrap(), body.as_bytes(), is_repeat))
+            [false, true].map(|is_retry| is_final(StatusCode::from_u16(status).unwrap(), body.as_bytes(), is_retry))
         };
         assert_eq!(settled(200, r#"{"results":[{"revision":"0:1"}]}"#), [true, true]);
         assert_eq!(

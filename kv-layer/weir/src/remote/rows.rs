@@ -1,4 +1,4 @@
-//! Rows that arrive while the first ones are read.
+//! Streams rows from a broker.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,71 +14,71 @@ use serde_json::{Map, Value};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::client::{Client, accepted};
-use super::json::{self, unreadable};
+use super::client::{Client, check_response};
+use super::json::{self, bad_response};
 use super::pool::{HttpRequest, Pool};
 
-/// Between two parts of an answer.
+/// Maximum wait between two chunks of a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Rows of a table.
+/// Rows that the network thread delivers in batches.
 pub(crate) struct Rows {
-    arriving: mpsc::Receiver<Result<Vec<KvRow>>>,
-    arrived: IntoIter<KvRow>,
-    /// The connection stays as long as somebody reads.
+    receiver: mpsc::Receiver<Result<Vec<KvRow>>>,
+    batch: IntoIter<KvRow>,
+    /// Keeps the network thread running during the scan.
     _client: Arc<Client>,
 }
 
-/// Where rows are sent to; nobody may wait for them any more.
-pub(super) type Reader = mpsc::Sender<Result<Vec<KvRow>>>;
+/// Sending fails after the [`Rows`] has been dropped.
+pub(super) type RowSender = mpsc::Sender<Result<Vec<KvRow>>>;
 
 impl Rows {
-    /// Those that `send` gives.
-    pub(super) fn of<F: Future<Output = Result<()>> + Send + 'static>(
+    /// Runs `send` on the network thread, and yields the rows that it sends.
+    pub(super) fn spawn<F: Future<Output = Result<()>> + Send + 'static>(
         client: &Arc<Client>,
-        send: impl FnOnce(Arc<Pool>, Reader) -> F,
+        send: impl FnOnce(Arc<Pool>, RowSender) -> F,
     ) -> Self {
-        let (reader, arriving) = mpsc::channel(1);
-        let sent = send(client.pool().clone(), reader.clone());
+        let (sender, receiver) = mpsc::channel(1);
+        let sent = send(client.pool().clone(), sender.clone());
         client.spawn(async move {
             if let Err(error) = sent.await {
-                let _ = reader.send(Err(error)).await;
+                let _ = sender.send(Err(error)).await;
             }
         });
         Rows {
-            arriving,
-            arrived: Vec::new().into_iter(),
+            receiver,
+            batch: Vec::new().into_iter(),
             _client: client.clone(),
         }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<KvRow>> {
         loop {
-            if let Some(row) = self.arrived.next() {
+            if let Some(row) = self.batch.next() {
                 return Ok(Some(row));
             }
-            match self.arriving.recv().await {
-                Some(rows) => self.arrived = rows?.into_iter(),
+            match self.receiver.recv().await {
+                Some(rows) => self.batch = rows?.into_iter(),
                 None => return Ok(None),
             }
         }
     }
 
-    /// Waits for the first rows, or the error that there are none.
+    /// Waits for the first batch, so that a failed request returns its error here.
     pub(super) async fn begin(mut self) -> Result<Self> {
-        if let Some(rows) = self.arriving.recv().await {
-            self.arrived = rows?.into_iter();
+        if let Some(rows) = self.receiver.recv().await {
+            self.batch = rows?.into_iter();
         }
         Ok(self)
     }
 }
 
-/// The caller's thread waits for rows that have not arrived.
+/// Blocks the calling thread until rows arrive.
 impl Iterator for Rows {
     type Item = Result<KvRow>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        // Tokio would let nobody wait for long who is a task of its own.
+        // Inside a Tokio task, cooperative scheduling would otherwise stall this blocking wait.
         block_on(tokio::task::unconstrained(Rows::next(self))).transpose()
     }
 }
@@ -100,24 +100,24 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-/// Sends the rows of an answer that has one in each line.
-pub(super) async fn lines(pool: Arc<Pool>, question: HttpRequest, reader: Reader) -> Result<()> {
-    let response = pool.listen(&question).await?;
+/// Streams a response that has one JSON row per line.
+pub(super) async fn stream_lines(pool: Arc<Pool>, request: HttpRequest, sender: RowSender) -> Result<()> {
+    let response = pool.stream(&request).await?;
     let (status, mut body) = (response.status(), response.into_body());
     if !status.is_success() {
-        let told = body.collect().await.map_err(broken)?;
-        return accepted(status, told.to_bytes()).map(drop);
+        let error = body.collect().await.map_err(interrupted)?;
+        return check_response(status, error.to_bytes()).map(drop);
     }
     let mut text = BytesMut::new();
     while let Some(frame) = timeout(READ_TIMEOUT, body.frame()).await.map_err(|_| Error::Timeout)? {
-        let piece = frame.map_err(broken)?.into_data().unwrap_or_default();
-        // No line ends in what is there already.
-        let end = piece.iter().rposition(|byte| *byte == b'\n');
+        let chunk = frame.map_err(interrupted)?.into_data().unwrap_or_default();
+        // The buffered text has no newline, so search only the new chunk.
+        let end = chunk.iter().rposition(|byte| *byte == b'\n');
         let end = end.map(|end| text.len() + end + 1);
-        text.extend_from_slice(&piece);
+        text.extend_from_slice(&chunk);
         let Some(end) = end else { continue };
         let lines = text.split_to(end).freeze();
-        if reader.send(read_lines(&lines)).await.is_err() {
+        if sender.send(read_lines(&lines)).await.is_err() {
             return Ok(());
         }
     }
@@ -128,22 +128,22 @@ fn read_lines(lines: &Bytes) -> Result<Vec<KvRow>> {
     let lines_of = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     let read = lines_of.map(|line| match JsonRow::parse(line) {
         Ok(row) => row.row(),
-        // The last line may say why there are no more.
-        Err(unreadable) => Err(json::read::<Map<String, Value>>(line)
+        // The last line may be an error that ended the stream.
+        Err(error) => Err(json::parse::<Map<String, Value>>(line)
             .ok()
-            .and_then(|told| Error::from_json(&told))
-            .unwrap_or(unreadable)),
+            .and_then(|json| Error::from_json(&json))
+            .unwrap_or(error)),
     });
     read.collect()
 }
 
-fn broken(error: hyper::Error) -> Error {
-    unreadable(format!("it was interrupted: {error}"))
+fn interrupted(error: hyper::Error) -> Error {
+    bad_response(format!("it was interrupted: {error}"))
 }
 
-/// A whole answer; `None` where there is no such table.
-pub(super) async fn whole(pool: &Pool, question: &HttpRequest) -> Result<Option<Bytes>> {
-    let answer = timeout(READ_TIMEOUT, pool.ask(question)).await;
-    let (status, body) = answer.unwrap_or(Err(Error::Timeout))?;
-    accepted(status, body)
+/// Reads a whole response body. Returns `None` if the table does not exist.
+pub(super) async fn fetch_body(pool: &Pool, request: &HttpRequest) -> Result<Option<Bytes>> {
+    let response = timeout(READ_TIMEOUT, pool.call(request)).await;
+    let (status, body) = response.unwrap_or(Err(Error::Timeout))?;
+    check_response(status, body)
 }

@@ -1,4 +1,4 @@
-//! Watching: events of a connection that is made anew when it breaks, from where they ended.
+//! Remote watches over server-sent events. A broken connection resumes after the last event.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,186 +12,185 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::Table;
-use super::aggregate::too_old;
-use super::client::{Client, accepted};
+use super::aggregate::hint_upgrade;
+use super::client::{Client, check_response};
 use super::json::TableBody;
 use super::pool::{HttpRequest, Pool};
 
-/// A server that says nothing for so long is gone: it would tell that it is there.
-const SILENCE: Duration = Duration::from_secs(45);
-/// So long a connection is tried to be had again.
-const TRIED_FOR: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(100);
-/// Changes that wait to be taken.
-const WAITING: usize = 256;
-/// A longer condition does not go into an address: then all changes come, and are looked at here.
-const CONDITION_BYTES: usize = 4 << 10;
+/// The broker sends heartbeats, so this much silence means that the connection is dead.
+const READ_TIMEOUT: Duration = Duration::from_secs(45);
+/// How long to keep reconnecting after the last data was received.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_QUEUED_EVENTS: usize = 256;
+/// A longer condition is left out of the URL. The client then receives all changes and filters them itself.
+const MAX_FILTER_BYTES: usize = 4 << 10;
 
-/// What becomes of the rows of a self.
+/// A stream of a table's changes.
 pub(crate) struct Watch {
-    told: mpsc::Receiver<Result<WatchEvent>>,
-    place: WatchPlace,
-    /// The connection stays as long as somebody watches.
+    events: mpsc::Receiver<Result<WatchEvent>>,
+    position: WatchPlace,
+    /// Keeps the network thread running during the watch.
     _client: Arc<Client>,
 }
 
 impl Table {
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], only: Option<&Find>) -> Result<Watch> {
-        // It is made if it does not exist.
-        self.ask(TableBody::default()).await?;
-        let (tell, told) = mpsc::channel(WAITING);
+    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], filter: Option<&Find>) -> Result<Watch> {
+        // Create the table if it does not exist.
+        self.post(TableBody::default()).await?;
+        let (sender, events) = mpsc::channel(MAX_QUEUED_EVENTS);
         let prefix = percent_encode(prefix, NON_ALPHANUMERIC);
         let listener = Listener {
             pool: self.client.pool().clone(),
             path: format!(
                 "{}?watch&prefix={prefix}{}",
                 self.path(),
-                only.and_then(words).unwrap_or_default()
+                filter.and_then(filter_params).unwrap_or_default()
             ),
             from: from.clone(),
-            tell,
+            sender,
         };
         self.client.spawn(listener.run());
         let mut watch = Watch {
-            told,
-            place: WatchPlace {
+            events,
+            position: WatchPlace {
                 topic: 0,
                 offsets: Vec::new(),
                 at_ms: 0,
             },
             _client: self.client.clone(),
         };
-        // The first thing that is told is where it begins.
-        watch.told().await.map_err(too_old)?;
+        // The first event carries the starting position.
+        watch.next_event().await.map_err(hint_upgrade)?;
         Ok(watch)
     }
 }
 
-/// A condition as a part of an address.
-fn words(find: &Find) -> Option<String> {
+/// Encodes a condition as URL parameters. Returns `None` if they are too long.
+fn filter_params(find: &Find) -> Option<String> {
     let (condition, arguments) = find.condition.with_arguments();
-    let words = [("where", condition), ("key", find.in_key.to_string())].into_iter();
-    let words = words.chain(arguments.iter().map(|argument| ("arg", argument.to_string())));
-    let words = words.map(|(name, value)| format!("&{name}={}", percent_encode(value.as_bytes(), NON_ALPHANUMERIC)));
-    Some(words.collect::<String>()).filter(|words| words.len() <= CONDITION_BYTES)
+    let params = [("where", condition), ("key", find.in_key.to_string())].into_iter();
+    let params = params.chain(arguments.iter().map(|argument| ("arg", argument.to_string())));
+    let params = params.map(|(name, value)| format!("&{name}={}", percent_encode(value.as_bytes(), NON_ALPHANUMERIC)));
+    Some(params.collect::<String>()).filter(|params| params.len() <= MAX_FILTER_BYTES)
 }
 
 impl Watch {
-    /// Waits for the next change, or for the word that there is none.
-    pub(crate) async fn told(&mut self) -> Result<Option<Change>> {
+    /// Waits for the next change. Returns `None` for a heartbeat.
+    pub(crate) async fn next_event(&mut self) -> Result<Option<Change>> {
         let gone = || Error::Unavailable("the client has been closed".to_owned());
-        let told = self.told.recv().await.unwrap_or_else(|| Err(gone()))?;
-        self.place = told.place;
-        Ok(told.change)
+        let event = self.events.recv().await.unwrap_or_else(|| Err(gone()))?;
+        self.position = event.place;
+        Ok(event.change)
     }
 
-    /// The place behind the last change.
-    pub(crate) fn place(&self) -> WatchPlace {
-        self.place.clone()
+    /// The position after the last change.
+    pub(crate) fn position(&self) -> WatchPlace {
+        self.position.clone()
     }
 }
 
-/// Listens until nobody wants to know any more.
+/// The task that receives events until the [`Watch`] is dropped.
 struct Listener {
     pool: Arc<Pool>,
     path: String,
     from: From,
-    tell: mpsc::Sender<Result<WatchEvent>>,
+    sender: mpsc::Sender<Result<WatchEvent>>,
 }
 
 /// Why a connection has ended.
-enum Ended {
-    /// Nobody listens here.
-    Unwanted,
-    /// It broke: another one may do.
+enum Disconnect {
+    /// The [`Watch`] was dropped.
+    Dropped,
+    /// A retriable failure.
     Broken(Error),
-    /// The server refuses.
-    Refused(Error),
+    /// The broker rejected the watch, or sent an invalid event.
+    Fatal(Error),
 }
 
 impl Listener {
     async fn run(mut self) {
-        let mut heard = Instant::now();
+        let mut last_data = Instant::now();
         loop {
-            let tell = self.tell.clone();
+            let sender = self.sender.clone();
             let ended = tokio::select! {
-                ended = self.listen(&mut heard) => ended,
-                () = tell.closed() => Ended::Unwanted,
+                ended = self.listen(&mut last_data) => ended,
+                () = sender.closed() => Disconnect::Dropped,
             };
             let error = match ended {
-                Ended::Unwanted => return,
-                Ended::Refused(error) => error,
-                Ended::Broken(_) if heard.elapsed() < TRIED_FOR => {
-                    sleep(PAUSE).await;
+                Disconnect::Dropped => return,
+                Disconnect::Fatal(error) => error,
+                Disconnect::Broken(_) if last_data.elapsed() < RECONNECT_TIMEOUT => {
+                    sleep(RECONNECT_BACKOFF).await;
                     continue;
                 }
-                Ended::Broken(error) => error,
+                Disconnect::Broken(error) => error,
             };
-            let _ = self.tell.send(Err(error)).await;
+            let _ = self.sender.send(Err(error)).await;
             return;
         }
     }
 
-    /// Listens on one connection.
-    async fn listen(&mut self, heard: &mut Instant) -> Ended {
+    /// Receives events until one connection ends.
+    async fn listen(&mut self, last_data: &mut Instant) -> Disconnect {
         let from = match &self.from {
             From::Now => String::new(),
             From::Current => "&current".to_owned(),
             From::Place(place) => format!("&from={place}"),
             From::Revision(revision) => format!("&from={revision}"),
         };
-        let question = HttpRequest {
+        let request = HttpRequest {
             method: Method::GET,
             path: format!("{}{from}", self.path),
             body: Bytes::new(),
-            only_reads: true,
-            given: None,
-            id: None,
+            read_only: true,
+            indexed_topic: None,
+            attempt: None,
         };
-        let response = match timeout(SILENCE, self.pool.listen(&question)).await {
+        let response = match timeout(READ_TIMEOUT, self.pool.stream(&request)).await {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => return Ended::Broken(error),
-            Err(_) => return Ended::Broken(Error::Timeout),
+            Ok(Err(error)) => return Disconnect::Broken(error),
+            Err(_) => return Disconnect::Broken(Error::Timeout),
         };
         let (status, mut body) = (response.status(), response.into_body());
         if !status.is_success() {
-            let told = body.collect().await.map(|told| told.to_bytes()).unwrap_or_default();
-            return match accepted(status, told) {
-                Err(error @ (Error::Unavailable(_) | Error::Timeout)) => Ended::Broken(error),
-                Err(error) => Ended::Refused(error),
-                Ok(_) => Ended::Refused(Error::Unavailable("the table was deleted".to_owned())),
+            let data = body.collect().await.map(|data| data.to_bytes()).unwrap_or_default();
+            return match check_response(status, data) {
+                Err(error @ (Error::Unavailable(_) | Error::Timeout)) => Disconnect::Broken(error),
+                Err(error) => Disconnect::Fatal(error),
+                Ok(_) => Disconnect::Fatal(Error::Unavailable("the table was deleted".to_owned())),
             };
         }
-        let (mut text, mut looked) = (BytesMut::new(), 0);
+        let (mut text, mut scanned) = (BytesMut::new(), 0);
         loop {
-            let frame = match timeout(SILENCE, body.frame()).await {
+            let frame = match timeout(READ_TIMEOUT, body.frame()).await {
                 Ok(Some(Ok(frame))) => frame,
-                Ok(_) => return Ended::Broken(Error::Unavailable("the broker closed the connection".to_owned())),
-                Err(_) => return Ended::Broken(Error::Timeout),
+                Ok(_) => return Disconnect::Broken(Error::Unavailable("the broker closed the connection".to_owned())),
+                Err(_) => return Disconnect::Broken(Error::Timeout),
             };
-            *heard = Instant::now();
+            *last_data = Instant::now();
             text.extend_from_slice(&frame.into_data().unwrap_or_default());
-            while let Some(end) = end_of_event(&text, &mut looked) {
+            while let Some(end) = end_of_event(&text, &mut scanned) {
                 let event = text.split_to(end);
-                let told = match WatchEvent::parse(&event) {
-                    Ok(told) => told,
-                    Err(error) => return Ended::Refused(error),
+                let data = match WatchEvent::parse(&event) {
+                    Ok(data) => data,
+                    Err(error) => return Disconnect::Fatal(error),
                 };
-                self.from = From::Place(told.place.clone());
-                if self.tell.send(Ok(told)).await.is_err() {
-                    return Ended::Unwanted;
+                self.from = From::Place(data.place.clone());
+                if self.sender.send(Ok(data)).await.is_err() {
+                    return Disconnect::Dropped;
                 }
             }
         }
     }
 }
 
-/// Where the first event ends, if it is whole. So much of the text was looked at before, and has no end: a large event comes in
-/// many pieces, and looking at all of them with each would take far longer than they need to come.
-fn end_of_event(text: &[u8], looked: &mut usize) -> Option<usize> {
-    let from = looked.saturating_sub(1);
+/// The end of the first event, if it is complete. `scanned` skips the bytes already searched; otherwise a large event
+/// that arrives in many chunks would take quadratic time.
+fn end_of_event(text: &[u8], scanned: &mut usize) -> Option<usize> {
+    let from = scanned.saturating_sub(1);
     let end = text[from..].windows(2).position(|end| end == b"\n\n");
-    *looked = if end.is_some() { 0 } else { text.len() };
+    *scanned = if end.is_some() { 0 } else { text.len() };
     end.map(|end| from + end + 2)
 }
 
@@ -200,13 +199,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_found_however_they_are_cut() {
+    fn splits_events_at_any_chunk_size() {
         let sent = b"id: 1\n\nevent: put\nid: 2\n\n\n\nid: 3";
         for size in 1..sent.len() {
-            let (mut text, mut looked, mut events) = (BytesMut::new(), 0, Vec::new());
+            let (mut text, mut scanned, mut events) = (BytesMut::new(), 0, Vec::new());
             for piece in sent.chunks(size) {
                 text.extend_from_slice(piece);
-                while let Some(end) = end_of_event(&text, &mut looked) {
+                while let Some(end) = end_of_event(&text, &mut scanned) {
                     events.push(text.split_to(end));
                 }
             }

@@ -4,32 +4,32 @@ use model::{Result, WatchPlace};
 use serde::Deserialize;
 
 use super::Table;
-use super::json::{TableBody, read};
+use super::json::{TableBody, parse};
 
 #[derive(Deserialize)]
-struct Confirmed {
+struct PositionResponse {
     confirmed: Option<String>,
 }
 
 impl Table {
-    pub(crate) async fn confirmed(&self, group: &str) -> Result<Option<WatchPlace>> {
-        let asked = TableBody {
+    pub(crate) async fn committed_position(&self, group: &str) -> Result<Option<WatchPlace>> {
+        let body = TableBody {
             group: Some(group),
             ..TableBody::default()
         };
-        let Some(text) = self.ask(asked).await? else {
+        let Some(text) = self.post(body).await? else {
             return Ok(None);
         };
-        let place = read::<Confirmed>(&text)?.confirmed;
-        place.map(|place| place.parse()).transpose()
+        let position = parse::<PositionResponse>(&text)?.confirmed;
+        position.map(|position| position.parse()).transpose()
     }
 
-    pub(crate) async fn confirm(&self, group: &str, place: &WatchPlace) -> Result<()> {
-        let asked = TableBody {
+    pub(crate) async fn commit_position(&self, group: &str, position: &WatchPlace) -> Result<()> {
+        let body = TableBody {
             group: Some(group),
-            confirm: Some(place.to_string()),
+            confirm: Some(position.to_string()),
             ..TableBody::default()
         };
-        self.ask(asked).await?.map(drop).ok_or_else(|| self.no_topic())
+        self.post(body).await?.map(drop).ok_or_else(|| self.table_not_found())
     }
 }

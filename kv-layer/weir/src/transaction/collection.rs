@@ -26,12 +26,12 @@ impl<T: Row> CollectionIn<T> {
     /// rows, so set a [`limit`](Query::limit) if there can be more.
     pub fn find<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Query<T> {
         let condition = condition(&T::handles(&[])).into().into_condition();
-        Query::new(Source::In(self.rows.clone()), condition)
+        Query::new(Source::Transaction(self.rows.clone()), condition)
     }
 
     /// Starts a query for all rows (at most 10,000).
     pub fn all(&self) -> Query<T> {
-        Query::new(Source::In(self.rows.clone()), Ok(Condition::All))
+        Query::new(Source::Transaction(self.rows.clone()), Ok(Condition::All))
     }
 
     /// Updates the rows that match the condition (at most 10,000), and returns how many there were.
@@ -41,7 +41,7 @@ impl<T: Row> CollectionIn<T> {
         mut change: impl FnMut(&mut T),
     ) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        let rows = self.meeting(condition).await?;
+        let rows = self.matching_rows(condition).await?;
         for row in &rows {
             self.change(&row.key().text()?, &mut change).await?;
         }
@@ -51,27 +51,27 @@ impl<T: Row> CollectionIn<T> {
     /// Deletes the rows that match the condition (at most 10,000), and returns how many there were.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        let rows = self.meeting(condition).await?;
+        let rows = self.matching_rows(condition).await?;
         for row in &rows {
             self.rows.delete(row.key().text()?).await?;
         }
         Ok(rows.len() as u64)
     }
 
-    /// The rows that meet a condition; of older versions those that do once they are converted.
-    async fn meeting(&self, condition: Condition) -> Result<Vec<T>> {
-        let stored = version::among_stored(&condition, self.all()).await?;
-        let rows = Query::<T>::new(Source::In(self.rows.clone()), Ok(stored)).await?;
+    /// The rows that match a condition. Rows of older versions are tested after conversion.
+    async fn matching_rows(&self, condition: Condition) -> Result<Vec<T>> {
+        let stored = version::widen_if_needed(&condition, self.all()).await?;
+        let rows = Query::<T>::new(Source::Transaction(self.rows.clone()), Ok(stored)).await?;
         if T::FROM_OLDER.is_none() {
             return Ok(rows);
         }
-        let (filter, mut met) = (Filter::new(&condition), Vec::new());
+        let (filter, mut matched) = (Filter::new(&condition), Vec::new());
         for row in rows {
-            if filter.holds(&stored::json(&row)?)? {
-                met.push(row);
+            if filter.holds(&stored::to_json(&row)?)? {
+                matched.push(row);
             }
         }
-        Ok(met)
+        Ok(matched)
     }
 
     /// Makes a row expire after `ttl`. Returns whether the row exists.
@@ -88,21 +88,21 @@ impl<T: Row> CollectionIn<T> {
     pub async fn get(&self, key: T::Key<'_>) -> Result<Option<T>> {
         let key = key_text::<T>(key)?;
         let value = self.rows.get(&key).await?;
-        value.map(|value| stored::read(&key, &value)).transpose()
+        value.map(|value| stored::decode(&key, &value)).transpose()
     }
 
     /// Returns the row with this key, with the revision and write time that it had before the transaction.
     pub async fn entry(&self, key: T::Key<'_>) -> Result<Option<Stored<T>>> {
         let key = key_text::<T>(key)?;
         let entry = self.rows.entry(&key).await?;
-        entry.map(|entry| Stored::read(&key, entry)).transpose()
+        entry.map(|entry| Stored::decode(&key, entry)).transpose()
     }
 
     /// Returns the rows with these keys, in the same order.
     pub async fn get_many<'a>(&self, keys: impl IntoIterator<Item = T::Key<'a>>) -> Result<Vec<Option<T>>> {
         let keys = keys.into_iter().map(key_text::<T>).collect::<Result<Vec<_>>>()?;
         let values = self.rows.get_many(&keys).await?;
-        stored::read_each(&keys, values)
+        stored::decode_each(&keys, values)
     }
 
     /// Returns whether a row with this key exists.
@@ -112,13 +112,13 @@ impl<T: Row> CollectionIn<T> {
 
     /// Inserts or overwrites a row.
     pub async fn put(&self, row: &T) -> Result<()> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.rows.put(key, value).await
     }
 
     /// Inserts or overwrites a row that expires after `ttl`.
     pub async fn put_with_ttl(&self, row: &T, ttl: Duration) -> Result<()> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.rows.put_with_ttl(key, value, ttl).await
     }
 
@@ -135,19 +135,19 @@ impl<T: Row> CollectionIn<T> {
 
     /// Inserts a row that expires after `ttl`. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert_with_ttl(&self, row: &T, ttl: Duration) -> Result<()> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.rows.insert_with_ttl(key, value, ttl).await
     }
 
     /// Inserts a row. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert(&self, row: &T) -> Result<()> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.rows.insert(key, value).await
     }
 
     /// Overwrites a row that was at `revision` before the transaction. Otherwise fails with [`Error::Conflict`](crate::Error::Conflict).
     pub async fn replace(&self, row: &T, revision: Revision) -> Result<()> {
-        let (key, value) = stored::written(row)?;
+        let (key, value) = stored::encode(row)?;
         self.rows.replace(key, value, revision).await
     }
 
@@ -181,9 +181,9 @@ impl<T: Row> CollectionIn<T> {
     async fn try_change(&self, key: &[u8], change: impl FnOnce(&mut T) -> Result<()>) -> Result<T> {
         let value = self
             .rows
-            .update(key, |value| stored::changed(key, value, change))
+            .update(key, |value| stored::modify(key, value, change))
             .await?;
-        stored::read(key, &value)
+        stored::decode(key, &value)
     }
 
     /// Deletes a row if it was at `revision` before the transaction. Returns whether it was deleted.

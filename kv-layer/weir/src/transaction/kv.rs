@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use model::{End, Entry, Error, KvRow, Result, Revision};
 
-use super::{BufferedWrite, Part, ReadRow, Transaction};
+use super::{BufferedWrite, ReadRow, TableState, Transaction};
 use crate::Kv;
 use crate::backend::Table;
 use crate::background::lock;
@@ -19,55 +19,55 @@ pub struct KvIn {
 }
 
 impl KvIn {
-    /// Looks at the transaction's part of this table, or changes it.
-    pub(super) fn with<R>(&self, act: impl FnOnce(&mut Part) -> R) -> R {
+    /// Runs `f` on the transaction's state for this table.
+    pub(super) fn with<R>(&self, f: impl FnOnce(&mut TableState) -> R) -> R {
         let mut parts = self.transaction.state();
         if !parts.contains_key(self.kv.topic()) {
-            let part = Part {
+            let part = TableState {
                 table: self.kv.table().clone(),
                 reads: BTreeMap::new(),
-                searches: Vec::new(),
+                predicates: Vec::new(),
                 writes: BTreeMap::new(),
             };
             parts.insert(self.kv.topic().to_owned(), part);
         }
-        act(parts.get_mut(self.kv.topic()).expect("it was just looked for"))
+        f(parts.get_mut(self.kv.topic()).expect("it was just looked for"))
     }
 
     pub(crate) fn table(&self) -> &Table {
         self.kv.table()
     }
 
-    /// What a row is to be by now.
-    async fn planned(&self, key: &[u8]) -> Result<Option<BufferedWrite>> {
-        let known = self.with(|part| match part.writes.get(key) {
-            Some(planned) => Some(planned.clone()),
-            None => part.reads.get(key).map(|seen| seen.clone().map(BufferedWrite::from)),
+    /// The row as the transaction sees it, including its own writes.
+    async fn current_row(&self, key: &[u8]) -> Result<Option<BufferedWrite>> {
+        let cached = self.with(|part| match part.writes.get(key) {
+            Some(write) => Some(write.clone()),
+            None => part.reads.get(key).map(|row| row.clone().map(BufferedWrite::from)),
         });
-        if let Some(known) = known {
-            return Ok(known);
+        if let Some(cached) = cached {
+            return Ok(cached);
         }
         Ok(self.read(key).await?.map(BufferedWrite::from))
     }
 
-    /// Reads a row that the transaction rests on from now on.
+    /// Reads a row and adds it to the read set.
     async fn read(&self, key: &[u8]) -> Result<Option<ReadRow>> {
-        let seen = self.kv.row(key).await?.map(ReadRow::from);
-        // It may have been read twice at the same time: the first one counts.
-        Ok(self.with(|part| part.reads.entry(Bytes::copy_from_slice(key)).or_insert(seen).clone()))
+        let row = self.kv.row(key).await?.map(ReadRow::from);
+        // If the row was read twice concurrently, keep the first result.
+        Ok(self.with(|part| part.reads.entry(Bytes::copy_from_slice(key)).or_insert(row).clone()))
     }
 
-    fn plan(&self, key: &[u8], planned: Option<BufferedWrite>) {
+    fn buffer_write(&self, key: &[u8], write: Option<BufferedWrite>) {
         let key = Bytes::copy_from_slice(key);
         self.with(|part| {
-            let before = part.writes.insert(key.clone(), planned);
-            lock(&self.transaction.undo).note(self.kv.topic(), key, before);
+            let before = part.writes.insert(key.clone(), write);
+            lock(&self.transaction.undo).record(self.kv.topic(), key, before);
         });
     }
 
     /// Returns the value of a key, if any.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(self.planned(key.as_ref()).await?.map(|row| row.value))
+        Ok(self.current_row(key.as_ref()).await?.map(|row| row.value))
     }
 
     /// Returns the values of these keys, in the same order.
@@ -76,7 +76,7 @@ impl KvIn {
             .into_iter()
             .map(|key| Bytes::copy_from_slice(key.as_ref()))
             .collect();
-        let is_new = |part: &Part, key: &Bytes| !part.writes.contains_key(key) && !part.reads.contains_key(key);
+        let is_new = |part: &TableState, key: &Bytes| !part.writes.contains_key(key) && !part.reads.contains_key(key);
         let new: Vec<_> = self.with(|part| keys.iter().filter(|key| is_new(part, key)).cloned().collect());
         let read = self.kv.table().get_many(&new).await?;
         self.with(|part| {
@@ -95,7 +95,7 @@ impl KvIn {
     /// transaction has created, because it has no revision yet.
     pub async fn row(&self, key: impl AsRef<[u8]>) -> Result<Option<KvRow>> {
         let key = key.as_ref();
-        let Some(BufferedWrite { value, end }) = self.planned(key).await? else {
+        let Some(BufferedWrite { value, end }) = self.current_row(key).await? else {
             return Ok(None);
         };
         let unwritten = || {
@@ -107,7 +107,7 @@ impl KvIn {
         Ok(Some(KvRow {
             key: Bytes::copy_from_slice(key),
             value,
-            revision: self.read_at(key).await?.ok_or_else(unwritten)?,
+            revision: self.read_revision(key).await?.ok_or_else(unwritten)?,
             expires: match end {
                 End::Never => None,
                 End::At(time) => Some(time),
@@ -128,23 +128,23 @@ impl KvIn {
                 expires: row.expires,
                 ..entry
             })),
-            // Then the transaction begins anew.
+            // The row changed since it was read, so the transaction must be retried.
             other => Err(conflict(key, other.map(|entry| entry.revision))),
         }
     }
 
-    /// The revision that the transaction rests on, whatever it has written since.
-    async fn read_at(&self, key: &[u8]) -> Result<Option<Revision>> {
-        let read = |part: &mut Part| part.reads.get(key).map(|seen| seen.as_ref().map(|seen| seen.revision));
+    /// The row's revision in the read set, ignoring the transaction's own writes.
+    async fn read_revision(&self, key: &[u8]) -> Result<Option<Revision>> {
+        let read = |part: &mut TableState| part.reads.get(key).map(|row| row.as_ref().map(|row| row.revision));
         if let Some(revision) = self.with(read) {
             return Ok(revision);
         }
-        Ok(self.read(key).await?.map(|seen| seen.revision))
+        Ok(self.read(key).await?.map(|row| row.revision))
     }
 
-    /// Refuses what is not at this revision, or was not before the transaction.
-    async fn check_at(&self, key: &[u8], revision: Revision) -> Result<()> {
-        match self.read_at(key).await? {
+    /// Fails with a conflict unless the row was at this revision before the transaction.
+    async fn check_revision(&self, key: &[u8], revision: Revision) -> Result<()> {
+        match self.read_revision(key).await? {
             current if current == Some(revision) => Ok(()),
             current => Err(conflict(key, current)),
         }
@@ -152,16 +152,16 @@ impl KvIn {
 
     /// Overwrites a row that was at `revision` before the transaction, and keeps its expiry time. Otherwise fails with [`Error::Conflict`].
     pub async fn replace(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, revision: Revision) -> Result<()> {
-        self.check_at(key.as_ref(), revision).await?;
+        self.check_revision(key.as_ref(), revision).await?;
         let value = Bytes::copy_from_slice(value.as_ref());
-        let end = self.planned(key.as_ref()).await?.map_or(End::Never, |row| row.end);
-        self.plan(key.as_ref(), Some(BufferedWrite { value, end }));
+        let end = self.current_row(key.as_ref()).await?.map_or(End::Never, |row| row.end);
+        self.buffer_write(key.as_ref(), Some(BufferedWrite { value, end }));
         Ok(())
     }
 
     /// Deletes a row if it was at `revision` before the transaction. Returns whether it was deleted.
     pub async fn delete_at(&self, key: impl AsRef<[u8]>, revision: Revision) -> Result<bool> {
-        match self.check_at(key.as_ref(), revision).await {
+        match self.check_revision(key.as_ref(), revision).await {
             Ok(()) => self.delete(key).await,
             Err(Error::Conflict { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -170,13 +170,13 @@ impl KvIn {
 
     /// Returns whether the key exists.
     pub async fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        Ok(self.planned(key.as_ref()).await?.is_some())
+        Ok(self.current_row(key.as_ref()).await?.is_some())
     }
 
     /// Inserts or overwrites a row.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         let (value, end) = (Bytes::copy_from_slice(value.as_ref()), End::Never);
-        self.plan(key.as_ref(), Some(BufferedWrite { value, end }));
+        self.buffer_write(key.as_ref(), Some(BufferedWrite { value, end }));
         Ok(())
     }
 
@@ -213,56 +213,56 @@ impl KvIn {
     /// Inserts or overwrites a row that expires after `ttl`.
     pub async fn put_with_ttl(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<()> {
         let (value, end) = (Bytes::copy_from_slice(value.as_ref()), End::After(ttl));
-        self.plan(key.as_ref(), Some(BufferedWrite { value, end }));
+        self.buffer_write(key.as_ref(), Some(BufferedWrite { value, end }));
         Ok(())
     }
 
     /// Makes a row expire after `ttl`. Returns whether the row exists.
     pub async fn expire(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<bool> {
-        self.set_end(key.as_ref(), End::After(ttl)).await
+        self.set_expiry(key.as_ref(), End::After(ttl)).await
     }
 
     /// Removes a row's TTL. Returns whether the row exists.
     pub async fn persist(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.set_end(key.as_ref(), End::Never).await
+        self.set_expiry(key.as_ref(), End::Never).await
     }
 
-    async fn set_end(&self, key: &[u8], end: End) -> Result<bool> {
-        let row = self.planned(key).await?;
-        let is_there = row.is_some();
+    async fn set_expiry(&self, key: &[u8], end: End) -> Result<bool> {
+        let row = self.current_row(key).await?;
+        let exists = row.is_some();
         if let Some(row) = row {
-            self.plan(key, Some(BufferedWrite { end, ..row }));
+            self.buffer_write(key, Some(BufferedWrite { end, ..row }));
         }
-        Ok(is_there)
+        Ok(exists)
     }
 
     /// Adds `by` to a counter and returns the new value. A counter is stored as decimal text; a missing one counts as 0.
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64> {
         let key = key.as_ref();
-        let row = self.planned(key).await?;
+        let row = self.current_row(key).await?;
         let sum = model::sum(key, row.as_ref().map(|row| &*row.value), by)?;
         let (value, end) = (sum.to_string().into(), row.map_or(End::Never, |row| row.end));
-        self.plan(key, Some(BufferedWrite { value, end }));
+        self.buffer_write(key, Some(BufferedWrite { value, end }));
         Ok(sum)
     }
 
     /// Replaces a value with the result of `change`, and returns it. Fails with [`Error::NotFound`] if there is no such row.
     pub async fn update(&self, key: impl AsRef<[u8]>, change: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Bytes> {
         let key = key.as_ref();
-        let mut row = self.planned(key).await?.ok_or_else(|| Error::NotFound {
+        let mut row = self.current_row(key).await?.ok_or_else(|| Error::NotFound {
             key: String::from_utf8_lossy(key).into_owned(),
         })?;
         let value = Bytes::from(change(&row.value)?);
         row.value = value.clone();
-        self.plan(key, Some(row));
+        self.buffer_write(key, Some(row));
         Ok(value)
     }
 
     /// Deletes a row. Returns whether it existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        let was_there = self.exists(&key).await?;
-        self.plan(key.as_ref(), None);
-        Ok(was_there)
+        let existed = self.exists(&key).await?;
+        self.buffer_write(key.as_ref(), None);
+        Ok(existed)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Transactions: what a closure reads and writes happens at once, or not at all.
+//! Optimistic transactions: writes are buffered, and reads are validated at commit.
 
 mod collection;
 mod kv;
@@ -18,27 +18,27 @@ use crate::collection::Row;
 pub use collection::CollectionIn;
 pub use kv::KvIn;
 pub use savepoint::Savepoint;
-use savepoint::Undo;
+use savepoint::UndoLog;
 
-/// So long a transaction is tried again while others write what it has read.
-const TIME_ALLOWED: Duration = Duration::from_secs(10);
+/// How long a transaction is retried after conflicts.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An optimistic, serializable transaction, created by [`Weir::transaction`] or [`Weir::begin`]. Clones share it.
 #[derive(Clone)]
 pub struct Transaction {
     db: Weir,
-    /// What it has read and written of each table, by the topics' names.
-    state: Arc<Mutex<BTreeMap<String, Part>>>,
-    /// It is locked after `state`.
-    undo: Arc<Mutex<Undo>>,
+    /// The read and write sets, by topic name.
+    state: Arc<Mutex<BTreeMap<String, TableState>>>,
+    /// Lock order: `state`, then `undo`.
+    undo: Arc<Mutex<UndoLog>>,
 }
 
-/// What a transaction has read and written of one table.
-struct Part {
+/// A transaction's read set and write set for one table.
+struct TableState {
     table: Table,
-    /// What was read: the value, the revision, the end.
+    /// The rows that were read; `None` if the row did not exist.
     reads: BTreeMap<Bytes, Option<ReadRow>>,
-    searches: Vec<PredicateRead>,
+    predicates: Vec<PredicateRead>,
     writes: BTreeMap<Bytes, Option<BufferedWrite>>,
 }
 
@@ -71,15 +71,16 @@ impl Weir {
         &self,
         mut work: impl FnMut(Transaction) -> F,
     ) -> Result<R, E> {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let transaction = self.begin();
-            let done = work(transaction.clone()).await;
-            // An error counts only if what was read before it holds, too.
-            match transaction.end(done.is_ok()).await {
-                Ok(()) => return done,
-                Err(Error::Conflict { .. } | Error::Exists { index: None, .. }) if begun.elapsed() < TIME_ALLOWED => {}
-                Err(error) => return done.and(Err(error.into())),
+            let result = work(transaction.clone()).await;
+            // Validate the reads even after an error, which may have been caused by a stale read.
+            match transaction.finish(result.is_ok()).await {
+                Ok(()) => return result,
+                Err(Error::Conflict { .. } | Error::Exists { index: None, .. })
+                    if started.elapsed() < RETRY_TIMEOUT => {}
+                Err(error) => return result.and(Err(error.into())),
             }
         }
     }
@@ -114,7 +115,7 @@ impl Transaction {
     /// Commits all writes atomically. If something that the transaction has read has changed, fails with [`Error::Conflict`] or
     /// [`Error::Exists`] and writes nothing; retry with a new transaction.
     pub async fn commit(self) -> Result<()> {
-        self.end(true).await
+        self.finish(true).await
     }
 
     /// Discards all writes.
@@ -122,14 +123,14 @@ impl Transaction {
         self.state().clear();
     }
 
-    fn state(&self) -> MutexGuard<'_, BTreeMap<String, Part>> {
+    fn state(&self) -> MutexGuard<'_, BTreeMap<String, TableState>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes what was written, or only looks whether all that was read still holds.
-    async fn end(self, writes_too: bool) -> Result<()> {
+    /// Validates the reads, and commits the writes if `with_writes` is set.
+    async fn finish(self, with_writes: bool) -> Result<()> {
         let parts = std::mem::take(&mut *self.state());
-        let commits = parts.into_values().map(|part| part.commit(writes_too));
+        let commits = parts.into_values().map(|part| part.into_commit(with_writes));
         Table::commit_all(commits.collect()).await
     }
 }
@@ -140,27 +141,27 @@ impl std::fmt::Debug for Transaction {
     }
 }
 
-impl Part {
-    fn commit(self, writes_too: bool) -> (Table, Commit) {
-        let Part {
+impl TableState {
+    fn into_commit(self, with_writes: bool) -> (Table, Commit) {
+        let TableState {
             table,
             mut reads,
-            searches,
+            predicates,
             writes,
         } = self;
         let mut commit = Commit {
-            searches,
+            searches: predicates,
             ..Commit::default()
         };
-        for (key, planned) in writes.into_iter().filter(|_| writes_too) {
-            // What was read of a row that is written has to hold as well.
+        for (key, write) in writes.into_iter().filter(|_| with_writes) {
+            // If the row was also read, that read becomes the write's precondition.
             let only_if = match reads.remove(&key) {
-                Some(Some(seen)) => Precondition::At(seen.revision),
+                Some(Some(row)) => Precondition::At(row.revision),
                 Some(None) => Precondition::Absent,
                 None => Precondition::None,
             };
-            let end = planned.as_ref().map(|planned| planned.end);
-            let value = planned.map(|planned| planned.value);
+            let end = write.as_ref().map(|write| write.end);
+            let value = write.map(|write| write.value);
             commit.writes.push(RowWrite {
                 key,
                 value,
@@ -168,8 +169,8 @@ impl Part {
                 end: end.unwrap_or_default(),
             });
         }
-        let revision = |seen: Option<ReadRow>| seen.map(|seen| seen.revision);
-        commit.reads = reads.into_iter().map(|(key, seen)| (key, revision(seen))).collect();
+        let revision = |row: Option<ReadRow>| row.map(|row| row.revision);
+        commit.reads = reads.into_iter().map(|(key, row)| (key, revision(row))).collect();
         (table, commit)
     }
 }
@@ -185,10 +186,10 @@ impl From<KvRow> for ReadRow {
 }
 
 impl From<ReadRow> for BufferedWrite {
-    fn from(seen: ReadRow) -> Self {
+    fn from(row: ReadRow) -> Self {
         BufferedWrite {
-            value: seen.value,
-            end: seen.expires.map_or(End::Never, End::At),
+            value: row.value,
+            end: row.expires.map_or(End::Never, End::At),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Savepoints: a transaction takes back what it has written since one, and goes on.
+//! Savepoints: partial rollback of a transaction.
 
 use std::sync::{Arc, PoisonError};
 
@@ -10,39 +10,39 @@ use super::{BufferedWrite, Transaction};
 /// A point in a transaction to which it can roll back. Created by [`Transaction::savepoint`].
 #[derive(Debug, Clone)]
 pub struct Savepoint {
-    of: Arc<()>,
-    /// So many steps were done, of which this was the last.
+    token: Arc<()>,
+    /// The length of the undo log. `last` is the number of its last entry.
     steps: usize,
     last: Option<u64>,
 }
 
-/// How to take back each write since the first savepoint. Without one nothing is kept.
+/// Records the writes since the oldest savepoint. Nothing is recorded while no savepoint exists.
 #[derive(Default)]
-pub(super) struct Undo {
-    /// Each savepoint holds it, too.
+pub(super) struct UndoLog {
+    /// Shared with every savepoint, so its reference count shows whether any exist.
     token: Arc<()>,
-    steps: Vec<Step>,
-    /// So many there have ever been.
-    counted: u64,
+    steps: Vec<UndoEntry>,
+    /// Entry numbers are never reused, even after a rollback.
+    last_number: u64,
 }
 
-struct Step {
+struct UndoEntry {
     number: u64,
     topic: String,
     key: Bytes,
-    /// What the transaction had written of the row before, if anything.
+    /// The row's previous buffered write, if any.
     before: Option<Option<BufferedWrite>>,
 }
 
-impl Undo {
-    pub(super) fn note(&mut self, topic: &str, key: Bytes, before: Option<Option<BufferedWrite>>) {
+impl UndoLog {
+    pub(super) fn record(&mut self, topic: &str, key: Bytes, before: Option<Option<BufferedWrite>>) {
         if Arc::strong_count(&self.token) == 1 {
             self.steps.clear();
             return;
         }
-        self.counted += 1;
-        self.steps.push(Step {
-            number: self.counted,
+        self.last_number += 1;
+        self.steps.push(UndoEntry {
+            number: self.last_number,
             topic: topic.to_owned(),
             key,
             before,
@@ -55,7 +55,7 @@ impl Transaction {
     pub fn savepoint(&self) -> Savepoint {
         let undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
         Savepoint {
-            of: undo.token.clone(),
+            token: undo.token.clone(),
             steps: undo.steps.len(),
             last: undo.steps.last().map(|step| step.number),
         }
@@ -66,7 +66,7 @@ impl Transaction {
     pub fn rollback_to(&self, savepoint: &Savepoint) -> Result<()> {
         let mut parts = self.state();
         let mut undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
-        if !Arc::ptr_eq(&undo.token, &savepoint.of) {
+        if !Arc::ptr_eq(&undo.token, &savepoint.token) {
             return Err(Error::invalid(
                 "the savepoint belongs to another transaction or an earlier attempt: create it inside the closure",
             ));

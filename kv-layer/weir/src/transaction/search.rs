@@ -1,4 +1,4 @@
-//! Searches inside a transaction: they find what was written there, too, and what they have found holds when it is written.
+//! Queries inside a transaction. They see its buffered writes, and their results are validated at commit.
 
 use std::borrow::Cow;
 
@@ -6,22 +6,22 @@ use model::{Error, Find, KvRow, Matcher, Page, PredicateRead, Ranking, Result, R
 
 use super::{BufferedWrite, KvIn, ReadRow};
 
-/// The most rows that one search can find: a transaction has no more.
+/// Maximum rows per query, which is also the limit of a transaction's read set.
 const MAX_ROWS: usize = 10_000;
-/// The revision of a row that is not written yet.
+/// The placeholder revision of a buffered write.
 const UNWRITTEN: Revision = Revision {
     partition: 0,
     offset: i64::MAX,
 };
 
-/// Rows as they are stored, searched as another shape says.
-struct Stored<'s, S> {
+/// Filters and sorts like the inner shape, but returns undecoded rows.
+struct Undecoded<'s, S> {
     shape: &'s S,
-    /// Those are left out that this shape cannot read.
+    /// Skip rows that the inner shape cannot decode.
     skip_invalid: bool,
 }
 
-impl<S: Shape> Shape for Stored<'_, S> {
+impl<S: Shape> Shape for Undecoded<'_, S> {
     type Row = KvRow;
 
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
@@ -40,14 +40,14 @@ impl<S: Shape> Shape for Stored<'_, S> {
     }
 }
 
-/// Whether a row was written after a search began that has seen this.
-fn is_late(at: &Revision, seen: &model::QuerySnapshot) -> bool {
-    let end = seen.ends.iter().find(|end| end.partition == at.partition);
+/// Whether a revision may have been written after the query began.
+fn is_after(at: &Revision, snapshot: &model::QuerySnapshot) -> bool {
+    let end = snapshot.ends.iter().find(|end| end.partition == at.partition);
     end.is_none_or(|end| at.offset >= end.offset)
 }
 
 impl KvIn {
-    /// The rows that a search finds, in its order, with the place where the next ones begin.
+    /// Returns one sorted page of a query, and the next cursor.
     pub(crate) async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
         let order = shape.whole_order(&find.order);
         let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
@@ -57,7 +57,6 @@ impl KvIn {
         Ok(Page::new(rows.collect::<Result<_>>()?, page.next))
     }
 
-    /// How many rows a search finds.
     pub(crate) async fn count<S: Shape>(&self, find: &Find, shape: S) -> Result<u64> {
         let order = shape.whole_order(&find.order);
         let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
@@ -70,21 +69,21 @@ impl KvIn {
         matcher: &Matcher<S>,
         order: Vec<model::Order>,
     ) -> Result<Page<KvRow>> {
-        let wanted = find.limit.unwrap_or(usize::MAX);
-        if wanted == 0 {
+        let limit = find.limit.unwrap_or(usize::MAX);
+        if limit == 0 {
             return Ok(Page::new(Vec::new(), None));
         }
-        let own = self.with(|part| part.writes.clone());
-        // Each row that was written here may stand in the place of one that is found.
+        let buffered = self.with(|part| part.writes.clone());
+        // Fetch extra rows, because each buffered write may hide a stored row.
         let find = &Find {
-            limit: Some(wanted.saturating_add(own.len()).min(MAX_ROWS + 1)),
+            limit: Some(limit.saturating_add(buffered.len()).min(MAX_ROWS + 1)),
             ..find.clone()
         };
-        let shape = Stored {
+        let shape = Undecoded {
             shape: matcher.shape(),
             skip_invalid: find.skip_invalid,
         };
-        let (found, seen) = self.kv.table().page_seen(find, shape).await?;
+        let (found, snapshot) = self.kv.table().page_with_snapshot(find, shape).await?;
         if found.rows.len() > MAX_ROWS {
             return Err(Error::invalid(format!(
                 "a transaction can read at most {MAX_ROWS} rows, and the query on {} matches more: add a limit or a condition",
@@ -92,30 +91,27 @@ impl KvIn {
             )));
         }
         let revisions = found.rows.iter().map(|row| row.revision);
-        let mut searched = PredicateRead {
+        let mut predicate = PredicateRead {
             find: find.clone(),
             until: found.next.clone(),
-            found: revisions.filter(|at| is_late(at, &seen)).collect(),
-            ends: seen.ends,
+            found: revisions.filter(|at| is_after(at, &snapshot)).collect(),
+            ends: snapshot.ends,
         };
-        let ranking = Ranking::of(find, order, seen.keys)?;
-        let behind = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
+        let ranking = Ranking::of(find, order, snapshot.keys)?;
+        let start = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
         let mut rows = Vec::with_capacity(found.rows.len());
-        for row in found.rows.into_iter().filter(|row| !own.contains_key(&row.key)) {
+        for row in found.rows.into_iter().filter(|row| !buffered.contains_key(&row.key)) {
             rows.push((ranking.rank(&row.key, &row.value)?, row));
         }
-        for (key, planned) in own {
-            let Some(BufferedWrite { value, .. }) = planned.filter(|_| key.starts_with(&find.prefix)) else {
+        for (key, write) in buffered {
+            let Some(BufferedWrite { value, .. }) = write.filter(|_| key.starts_with(&find.prefix)) else {
                 continue;
             };
             let Some(value) = matcher.look(&key, &value)? else {
                 continue;
             };
             let rank = ranking.rank(&key, &value)?;
-            if behind
-                .as_ref()
-                .is_none_or(|behind| ranking.compare(&rank, behind).is_gt())
-            {
+            if start.as_ref().is_none_or(|start| ranking.compare(&rank, start).is_gt()) {
                 let row = KvRow {
                     value: value.into_owned().into(),
                     key,
@@ -126,25 +122,25 @@ impl KvIn {
             }
         }
         rows.sort_by(|(one, _), (other, _)| ranking.compare(one, other));
-        let is_all = found.next.is_none() && rows.len() <= wanted;
-        rows.truncate(wanted);
-        let last = rows.last().filter(|_| !is_all);
+        let is_last_page = found.next.is_none() && rows.len() <= limit;
+        rows.truncate(limit);
+        let last = rows.last().filter(|_| !is_last_page);
         let next = last.map(|(last, _)| ranking.behind(last));
         let rows: Vec<_> = rows.into_iter().map(|(_, row)| row).collect();
         if next.is_some() {
-            // Nobody was told of what comes behind.
-            searched.until.clone_from(&next);
+            // The caller saw nothing after the cursor, so writes there do not conflict.
+            predicate.until.clone_from(&next);
         }
-        self.rest_on(searched, &rows);
+        self.record_reads(predicate, &rows);
         Ok(Page::new(rows, next))
     }
 
-    /// What a search has found has to hold when the transaction is written: these rows, and no others.
-    fn rest_on(&self, searched: PredicateRead, rows: &[KvRow]) {
+    /// Adds the rows to the read set, and records the query so that the commit detects phantoms.
+    fn record_reads(&self, predicate: PredicateRead, rows: &[KvRow]) {
         self.with(|part| {
-            part.searches.push(searched);
+            part.predicates.push(predicate);
             for row in rows.iter().filter(|row| row.revision != UNWRITTEN) {
-                // What was read first counts: if it has changed since, the transaction runs again.
+                // Keep the first read. If the row has changed since, the commit fails with a conflict.
                 let read = part.reads.entry(row.key.clone());
                 read.or_insert_with(|| Some(ReadRow::from(row.clone())));
             }

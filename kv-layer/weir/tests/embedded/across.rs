@@ -3,14 +3,14 @@
 use weir::{Error, Weir};
 
 const TABLES: [&str; 3] = ["oslo", "bergen", "rome"];
-const START: i64 = 100;
+const INITIAL_BALANCE: i64 = 100;
 
 fn number(value: Option<bytes::Bytes>) -> i64 {
     value.map_or(0, |value| str::from_utf8(&value).unwrap().parse().unwrap())
 }
 
-/// Moves an amount from one table's account to another's, unless there is too little.
-async fn pay(db: &Weir, from: &str, to: &str, amount: i64) -> weir::Result<bool> {
+/// Transfers an amount between two tables' accounts. Returns false if the balance is insufficient.
+async fn transfer(db: &Weir, from: &str, to: &str, amount: i64) -> weir::Result<bool> {
     db.transaction(async |tx| {
         let (from, to) = (tx.kv(from), tx.kv(to));
         let (has, gets) = (number(from.get("account").await?), number(to.get("account").await?));
@@ -36,41 +36,41 @@ async fn sum(db: &Weir) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn money_that_moves_between_tables_is_never_lost_or_made() {
+async fn transfers_between_tables_preserve_total() {
     let dir = tempfile::tempdir().unwrap();
     let db = Weir::open(dir.path()).unwrap();
     for table in TABLES {
-        db.kv(table).put("account", START.to_string()).await.unwrap();
+        db.kv(table).put("account", INITIAL_BALANCE.to_string()).await.unwrap();
     }
     let payers = (0..4_usize).map(|payer| {
         let db = db.clone();
         tokio::spawn(async move {
             for round in 0..20 {
                 let (from, to) = (TABLES[(payer + round) % 3], TABLES[(payer + round + 1 + round % 2) % 3]);
-                pay(&db, from, to, 7).await.unwrap();
-                assert_eq!(sum(&db).await, 3 * START, "after round {round} of {payer}");
+                transfer(&db, from, to, 7).await.unwrap();
+                assert_eq!(sum(&db).await, 3 * INITIAL_BALANCE, "after round {round} of {payer}");
             }
         })
     });
     for payer in payers.collect::<Vec<_>>() {
         payer.await.unwrap();
     }
-    // Whoever goes away has decided, or has not: never by half.
+    // A cancelled transaction must commit either completely or not at all.
     for _ in 0..20 {
-        let paid = pay(&db, "oslo", "rome", 1);
+        let paid = transfer(&db, "oslo", "rome", 1);
         let _ = tokio::time::timeout(std::time::Duration::from_micros(300), paid).await;
     }
-    assert_eq!(sum(&db).await, 3 * START);
+    assert_eq!(sum(&db).await, 3 * INITIAL_BALANCE);
     drop(db);
     let db = Weir::open(dir.path()).unwrap();
-    assert_eq!(sum(&db).await, 3 * START);
-    // The log of decisions is nobody's table.
+    assert_eq!(sum(&db).await, 3 * INITIAL_BALANCE);
+    // The internal log of commit decisions is not writable as a table.
     let own = db.kv("__table_commits").put("a", "b").await;
     assert!(matches!(own, Err(Error::Invalid { reason, .. }) if reason.contains("is internal")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_written_where_one_table_refuses() {
+async fn failure_in_one_table_aborts_whole_transaction() {
     let db = Weir::memory().unwrap();
     db.kv("oslo").put("ana", "1").await.unwrap();
     let refused = db.transaction(async |tx| {

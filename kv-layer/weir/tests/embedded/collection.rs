@@ -1,4 +1,4 @@
-//! What programs do with a database in their own process.
+//! Runs the shared test suite on an embedded database.
 
 use crate::shared;
 

@@ -1,4 +1,4 @@
-//! The table of bytes, as a program uses it: on a disk, from many threads, and after a kill.
+//! Embedded key-value tables: restarts, cancelled writes and crashes.
 
 #![expect(clippy::print_stdout, reason = "a process that is killed tells what it was answered")]
 
@@ -12,13 +12,13 @@ use std::thread::{self, Thread};
 
 use weir::{Error, Weir};
 
-/// Where the process writes that is going to be killed.
-const TO_BE_KILLED: &str = "WEIR_TEST_KILLED_DIR";
+/// Passes the data directory to the child process that will be killed.
+const CHILD_DIR_VAR: &str = "WEIR_TEST_KILLED_DIR";
 const KILLS: u32 = 5;
-/// Threads that write there.
+/// Writer threads in the child process.
 const WRITERS: usize = 4;
 
-/// No runtime is needed: any executor will do, as this one.
+/// A minimal executor, which shows that the crate needs no runtime.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {
@@ -37,7 +37,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn rows_are_there_after_a_restart() {
+fn rows_survive_restart() {
     let dir = tempfile::tempdir().unwrap();
     let db = Weir::open(dir.path()).unwrap();
     block_on(async {
@@ -69,20 +69,20 @@ fn rows_are_there_after_a_restart() {
 }
 
 #[test]
-fn an_abandoned_write_leaves_the_table_in_order() {
+fn cancelled_writes_leave_table_consistent() {
     let db = Weir::memory().unwrap();
     let kv = db.kv("t");
     block_on(kv.put("a", "1")).unwrap();
     for round in 0..100 {
         let mut write = Box::pin(kv.put("a", round.to_string()));
-        // Begun and given up: it may have happened.
+        // Start the write and drop it. It may still be applied.
         let _ = write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
     block_on(kv.put("b", "2")).unwrap();
     assert_eq!(block_on(kv.get("a")).unwrap().as_deref(), Some(&b"99"[..]));
 }
 
-/// The process that is killed: tells each write that was answered.
+/// The child process. Prints each acknowledged write.
 fn write_until_killed(dir: &Path) {
     let db = Weir::open(dir).unwrap();
     thread::scope(|scope| {
@@ -99,16 +99,16 @@ fn write_until_killed(dir: &Path) {
 }
 
 #[test]
-fn answered_writes_survive_kills() {
-    if let Some(dir) = std::env::var_os(TO_BE_KILLED) {
+fn acknowledged_writes_survive_kills() {
+    if let Some(dir) = std::env::var_os(CHILD_DIR_VAR) {
         return write_until_killed(Path::new(&dir));
     }
     let dir = tempfile::tempdir().unwrap();
     let mut answered = [0; WRITERS];
     for kill in 0..KILLS {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "kv::answered_writes_survive_kills", "--nocapture"])
-            .env(TO_BE_KILLED, dir.path())
+            .args(["--exact", "kv::acknowledged_writes_survive_kills", "--nocapture"])
+            .env(CHILD_DIR_VAR, dir.path())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
@@ -121,7 +121,7 @@ fn answered_writes_survive_kills() {
             if seen == 200 * (kill as usize + 1) {
                 child.kill().unwrap();
             }
-            // The last one may be cut off.
+            // The last line may be truncated.
             let mut words = line.split(' ').skip(1).filter_map(|word| word.parse::<i64>().ok());
             if let (Some(writer), Some(count)) = (words.next(), words.next()) {
                 answered[writer as usize] = count.max(answered[writer as usize]);
@@ -132,7 +132,7 @@ fn answered_writes_survive_kills() {
         let db = Weir::open(dir.path()).unwrap();
         for (writer, answered) in answered.iter_mut().enumerate() {
             let found = block_on(db.kv("t").increment(format!("{writer}"), 0)).unwrap();
-            // One more may have been written and not answered.
+            // One more write may have been applied without being acknowledged.
             assert!(
                 (*answered..=*answered + 1).contains(&found),
                 "{writer}: {found}, answered {answered}"

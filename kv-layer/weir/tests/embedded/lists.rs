@@ -1,14 +1,14 @@
-//! A start reads lists of keys in the place of the log, and the log where a list is missing or wrong.
+//! Startup loads `.keys` files instead of replaying the log, and falls back to the log if one is missing or corrupt.
 
 use std::path::{Path, PathBuf};
 
 use weir::{Error, Weir};
 
-/// Enough for a list: some bytes are read as fast as one.
+/// Enough data to get a key list; a small log is just as fast to replay.
 const ROWS: usize = 6;
-const LONG: usize = 900 << 10;
+const VALUE_BYTES: usize = 900 << 10;
 
-fn lists(dir: &Path) -> Vec<PathBuf> {
+fn key_list_files(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir.join("rows-0")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     paths
@@ -16,13 +16,13 @@ fn lists(dir: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Opens the table, looks at all rows, writes one more and stops in order.
-async fn live(dir: &Path, life: usize) -> Result<(), Error> {
+/// Opens the table, verifies all rows, writes one more and shuts down cleanly.
+async fn reopen_and_verify(dir: &Path, life: usize) -> Result<(), Error> {
     let kv = Weir::open(dir)?.kv("rows");
     assert_eq!(kv.len().await?, (ROWS + life) as u64);
     let keys: Vec<_> = (0..ROWS).map(|row| row.to_string()).collect();
     for (row, value) in kv.get_many(&keys).await?.into_iter().enumerate() {
-        assert!(value.is_some_and(|value| value.len() == LONG && value.iter().all(|byte| *byte == row as u8)));
+        assert!(value.is_some_and(|value| value.len() == VALUE_BYTES && value.iter().all(|byte| *byte == row as u8)));
     }
     assert_eq!(kv.get("gone").await?, None);
     kv.put(format!("life {life}"), "").await?;
@@ -30,22 +30,22 @@ async fn live(dir: &Path, life: usize) -> Result<(), Error> {
 }
 
 #[tokio::test]
-async fn a_list_of_keys_is_used_if_it_is_good_and_made_anew_if_not() {
+async fn corrupt_or_missing_key_list_is_rebuilt() {
     let dir = tempfile::tempdir().unwrap();
     {
         let kv = Weir::open(dir.path()).unwrap().kv("rows");
         kv.put("gone", "1").await.unwrap();
         for row in 0..ROWS {
-            kv.put(row.to_string(), vec![row as u8; LONG]).await.unwrap();
+            kv.put(row.to_string(), vec![row as u8; VALUE_BYTES]).await.unwrap();
         }
         kv.delete("gone").await.unwrap();
     }
-    let [list] = &lists(dir.path())[..] else {
+    let [list] = &key_list_files(dir.path())[..] else {
         panic!("there is no list of keys")
     };
     let good = std::fs::read(list).unwrap();
-    live(dir.path(), 0).await.unwrap();
-    // Whatever byte is wrong, and wherever it ends.
+    reopen_and_verify(dir.path(), 0).await.unwrap();
+    // Corrupt and truncate the file at several positions.
     for (life, at) in [0, 25, good.len() / 2, good.len() - 150, good.len() - 1]
         .into_iter()
         .enumerate()
@@ -53,11 +53,15 @@ async fn a_list_of_keys_is_used_if_it_is_good_and_made_anew_if_not() {
         let mut wrong = good.clone();
         wrong[at] ^= 0x10;
         std::fs::write(list, &wrong).unwrap();
-        live(dir.path(), 2 * life + 1).await.unwrap();
+        reopen_and_verify(dir.path(), 2 * life + 1).await.unwrap();
         std::fs::write(list, &good[..at]).unwrap();
-        live(dir.path(), 2 * life + 2).await.unwrap();
+        reopen_and_verify(dir.path(), 2 * life + 2).await.unwrap();
     }
     std::fs::remove_file(list).unwrap();
-    live(dir.path(), 11).await.unwrap();
-    assert_eq!(lists(dir.path()).len(), 1, "a list that is missing is made anew");
+    reopen_and_verify(dir.path(), 11).await.unwrap();
+    assert_eq!(
+        key_list_files(dir.path()).len(),
+        1,
+        "a list that is missing is made anew"
+    );
 }

@@ -1,4 +1,4 @@
-//! A unique index of many rows is saved when its program ends, and refuses the same in the next.
+//! A large unique index is saved at shutdown, and is still enforced after a restart.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use weir::{Collection, Error, Weir};
 
-/// Enough to be saved.
+/// Enough rows for the index to be saved.
 const ROWS: u32 = 11_000;
 
 #[derive(Collection, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -25,7 +25,7 @@ fn user(id: u32, email: u32) -> User {
     }
 }
 
-fn saved(dir: &Path) -> Vec<PathBuf> {
+fn index_files(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir.join("users-0")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     paths
@@ -33,8 +33,8 @@ fn saved(dir: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Opens the table, in which row 0 has the mail `mail`, and gives it the next one.
-async fn live(dir: &Path, mail: u32) {
+/// Reopens the table, checks uniqueness, and changes row 0's email from `mail` to `mail + 1`.
+async fn reopen_and_verify(dir: &Path, mail: u32) {
     let users = Weir::open(dir).unwrap().collection::<User>();
     for taken in [mail, 1, ROWS - 1] {
         let refused = users.put(&user(ROWS, taken)).await;
@@ -44,13 +44,13 @@ async fn live(dir: &Path, mail: u32) {
     let next = user(0, mail + 1);
     let found = users.find(|u| u.email.eq(&next.email)).first().await.unwrap();
     assert_eq!(found, Some(next));
-    // The one before is free.
+    // The previous email is available again.
     users.put(&user(ROWS, mail)).await.unwrap();
     users.delete(ROWS).await.unwrap();
 }
 
 #[tokio::test]
-async fn what_was_unique_is_so_in_the_next_life() {
+async fn unique_index_is_enforced_after_restart() {
     let dir = tempfile::tempdir().unwrap();
     {
         let users = Weir::open(dir.path()).unwrap().collection::<User>();
@@ -61,24 +61,24 @@ async fn what_was_unique_is_so_in_the_next_life() {
             users.put_many(rows).await.unwrap();
         }
     }
-    let [file] = &saved(dir.path())[..] else {
+    let [file] = &index_files(dir.path())[..] else {
         panic!("one index is saved")
     };
-    live(dir.path(), 1_000_000).await;
-    live(dir.path(), 1_000_001).await;
+    reopen_and_verify(dir.path(), 1_000_000).await;
+    reopen_and_verify(dir.path(), 1_000_001).await;
     let mut damaged = std::fs::read(file).unwrap();
     let middle = damaged.len() / 2;
     damaged[middle] ^= 1;
     std::fs::write(file, damaged).unwrap();
-    live(dir.path(), 1_000_002).await;
+    reopen_and_verify(dir.path(), 1_000_002).await;
     std::fs::write(file, "no index").unwrap();
-    live(dir.path(), 1_000_003).await;
-    // An index that is taken away leaves neither memory nor disk to itself.
+    reopen_and_verify(dir.path(), 1_000_003).await;
+    // Dropping an index deletes its file.
     let users = Weir::open(dir.path()).unwrap().collection::<User>();
     users.find(|u| u.email.eq("1@x")).await.unwrap();
     users.drop_index("email:unique").await.unwrap();
     let begun = Instant::now();
-    while !saved(dir.path()).is_empty() {
+    while !index_files(dir.path()).is_empty() {
         assert!(begun.elapsed() < Duration::from_secs(60), "it is still there");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -1,4 +1,4 @@
-//! Unique indexes, as programs use them.
+//! Unique indexes.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ fn user(id: &str, email: &str) -> User {
     }
 }
 
-/// The row that was refused, and the index.
-fn taken<T: std::fmt::Debug>(result: weir::Result<T>) -> (String, String) {
+/// Expects a uniqueness violation, and returns the rejected key and the index.
+fn violation<T: std::fmt::Debug>(result: weir::Result<T>) -> (String, String) {
     match result {
         Err(Error::Exists {
             key,
@@ -37,31 +37,31 @@ fn taken<T: std::fmt::Debug>(result: weir::Result<T>) -> (String, String) {
 }
 
 #[tokio::test]
-async fn no_two_rows_have_the_same() {
+async fn rejects_duplicate_values() {
     let users = Weir::memory().unwrap().collection::<User>();
     users.put(&user("ana", "a@x")).await.unwrap();
     users.put(&user("bo", "b@x")).await.unwrap();
     let refused = ("cy".to_owned(), "email".to_owned());
-    assert_eq!(taken(users.put(&user("cy", "a@x")).await), refused);
-    assert_eq!(taken(users.insert(&user("cy", "b@x")).await), refused);
+    assert_eq!(violation(users.put(&user("cy", "a@x")).await), refused);
+    assert_eq!(violation(users.insert(&user("cy", "b@x")).await), refused);
     assert_eq!(
-        taken(users.update("bo", |u| u.email = Some("a@x".into())).await).0,
+        violation(users.update("bo", |u| u.email = Some("a@x".into())).await).0,
         "bo"
     );
-    // Those without one are free, and a row is not in its own way.
+    // Missing values do not conflict, and a row does not conflict with itself.
     users
         .put_many(&[user("di", ""), user("ed", ""), user("ana", "a@x")])
         .await
         .unwrap();
     assert_eq!(
-        taken(users.put_many(&[user("fay", "f@x"), user("gus", "f@x")]).await).0,
+        violation(users.put_many(&[user("fay", "f@x"), user("gus", "f@x")]).await).0,
         "gus"
     );
     assert_eq!(users.get("fay").await.unwrap(), Some(user("fay", "f@x")));
     let all = users
         .update_where(|u| u.email.is_none(), |u| u.email = Some("same@x".into()))
         .await;
-    assert_eq!(taken(all).1, "email");
+    assert_eq!(violation(all).1, "email");
 
     let seat = |id: &str, tenant: &str, seat| User {
         tenant: tenant.into(),
@@ -73,11 +73,11 @@ async fn no_two_rows_have_the_same() {
     users.put(&seat("s3", "one", None)).await.unwrap();
     users.put(&seat("s4", "one", None)).await.unwrap();
     assert_eq!(
-        taken(users.put(&seat("s5", "one", Some(1))).await),
+        violation(users.put(&seat("s5", "one", Some(1))).await),
         ("s5".to_owned(), "tenant+seat".to_owned())
     );
 
-    // A value is free as soon as its row lets go of it.
+    // Deleting a row frees its value immediately.
     users.delete("ana").await.unwrap();
     users.insert(&user("cy", "a@x")).await.unwrap();
     let found = users.find(|u| u.email.eq("a@x"));
@@ -93,16 +93,16 @@ async fn no_two_rows_have_the_same() {
 }
 
 #[tokio::test]
-async fn an_index_that_was_taken_away_refuses_nothing() {
+async fn dropped_index_is_not_enforced() {
     let users = Weir::memory().unwrap().collection::<User>();
     users.put(&user("ana", "a@x")).await.unwrap();
-    assert_eq!(taken(users.put(&user("bo", "a@x")).await).1, "email");
+    assert_eq!(violation(users.put(&user("bo", "a@x")).await).1, "email");
     assert_eq!(users.drop_index("email:unique").await, Ok(true));
     users.put(&user("bo", "a@x")).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_value_moves_within_a_transaction() {
+async fn transaction_can_move_unique_value_between_rows() {
     let db = Weir::memory().unwrap();
     let users = db.collection::<User>();
     users.put(&user("ana", "a@x")).await.unwrap();
@@ -112,7 +112,7 @@ async fn a_value_moves_within_a_transaction() {
         let users = tx.collection::<User>();
         users.insert(&user("anna", "a@x")).await?;
         users.delete("ana").await?;
-        // Two rows change their values for each other's.
+        // Another row changes its unique value in the same transaction.
         users.put(&user("bo", "c@x")).await
     })
     .await
@@ -122,19 +122,19 @@ async fn a_value_moves_within_a_transaction() {
         users.put(&user("one", "new@x")).await?;
         users.put(&user("two", "new@x")).await
     });
-    assert_eq!(taken(refused.await).1, "email");
+    assert_eq!(violation(refused.await).1, "email");
     let refused = db.transaction(async |tx| {
         let users = tx.collection::<User>();
         users.put(&user("one", "")).await?;
         users.put(&user("two", "c@x")).await
     });
-    assert_eq!(taken(refused.await), ("two".to_owned(), "email".to_owned()));
+    assert_eq!(violation(refused.await), ("two".to_owned(), "email".to_owned()));
     assert_eq!(users.all().count().await.unwrap(), 2);
 }
 
-/// An account and its log are written together, and of those who want an address one gets it.
+/// Writers race for one email, some in a transaction with a log entry. Exactly one must win.
 #[tokio::test(flavor = "multi_thread")]
-async fn unique_values_hold_in_transactions_over_several_tables() {
+async fn uniqueness_holds_in_multi_table_transactions() {
     let db = Weir::memory().unwrap();
     let users = db.collection::<User>();
     for round in 0..10 {
@@ -157,7 +157,7 @@ async fn unique_values_hold_in_transactions_over_several_tables() {
         for task in tasks {
             match task.await.unwrap() {
                 Ok(()) => winners += 1,
-                refused => assert_eq!(taken(refused).1, "email"),
+                refused => assert_eq!(violation(refused).1, "email"),
             }
         }
         assert_eq!(winners, 1);
@@ -169,9 +169,9 @@ async fn unique_values_hold_in_transactions_over_several_tables() {
     assert_eq!(users.all().count().await.unwrap(), 10);
 }
 
-/// Who has read a number that somebody else has taken meanwhile reads again, and is not told that it is taken.
+/// A transaction that read a stale counter must be retried, not fail with a uniqueness violation.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_number_that_is_counted_in_another_table_is_never_taken() {
+async fn read_conflict_takes_precedence_over_unique_violation() {
     let db = Weir::memory().unwrap();
     let tasks: Vec<_> = (0..8)
         .map(|task| {
@@ -195,7 +195,7 @@ async fn a_number_that_is_counted_in_another_table_is_never_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_many_who_want_a_value_one_gets_it() {
+async fn exactly_one_concurrent_writer_gets_a_unique_value() {
     let users = Weir::memory().unwrap().collection::<User>();
     for round in 0..20 {
         let tasks: Vec<_> = (0..8)
@@ -213,13 +213,13 @@ async fn of_many_who_want_a_value_one_gets_it() {
 }
 
 #[tokio::test]
-async fn what_has_ended_lets_go_of_its_value() {
+async fn expired_row_frees_its_unique_value() {
     let users = Weir::memory().unwrap().collection::<User>();
     users
         .put_with_ttl(&user("ana", "a@x"), Duration::from_secs(2))
         .await
         .unwrap();
-    assert_eq!(taken(users.put(&user("bo", "a@x")).await).0, "bo");
+    assert_eq!(violation(users.put(&user("bo", "a@x")).await).0, "bo");
     tokio::time::sleep(Duration::from_millis(2010)).await;
     users.put(&user("bo", "a@x")).await.unwrap();
     assert_eq!(users.all().await.unwrap(), [user("bo", "a@x")]);
@@ -235,24 +235,24 @@ struct Shift {
 }
 
 #[tokio::test]
-async fn a_row_with_more_values_than_can_be_compared_is_refused() {
+async fn rejects_row_with_too_many_unique_entries() {
     let shifts = Weir::memory().unwrap().collection::<Shift>();
     let shift = |id, each: u32| Shift {
         id,
         days: (0..each).collect(),
         people: (0..each).collect(),
     };
-    // Each day with each of the people: 1,225 values in some 200 bytes.
+    // 35 days × 35 people make 1,225 index entries from about 200 bytes.
     let refused = shifts.put(&shift(1, 35)).await;
     assert!(
         matches!(&refused, Err(Error::Invalid { reason, .. }) if reason.contains("too many values")),
         "{refused:?}"
     );
     shifts.put(&shift(1, 30)).await.unwrap();
-    assert_eq!(taken(shifts.put(&shift(2, 30)).await).1, "days+people");
+    assert_eq!(violation(shifts.put(&shift(2, 30)).await).1, "days+people");
 }
 
-/// The same topic before anybody thought of a unique email.
+/// The same topic without the unique index.
 #[derive(Collection, Serialize, Deserialize, Clone, Debug)]
 #[collection("users")]
 struct OldUser {
@@ -262,7 +262,7 @@ struct OldUser {
 }
 
 #[tokio::test]
-async fn rows_from_before_keep_an_index_from_its_force_until_they_differ() {
+async fn unique_index_is_not_enforced_until_existing_duplicates_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     let old = |id: &str, email: &str| OldUser {
         id: id.into(),
@@ -293,17 +293,17 @@ async fn rows_from_before_keep_an_index_from_its_force_until_they_differ() {
             first.contains("index email:unique (failed") && first.ends_with("reads the first rows by email"),
             "{first}"
         );
-        // Nothing is refused now.
+        // The failed index rejects nothing.
         users.put(&user("di", "c@x")).await.unwrap();
         users.delete("di").await.unwrap();
         users.delete("bo").await.unwrap();
         while explained(&db).await.contains('(') {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        taken(users.put(&user("di", "c@x")).await);
+        violation(users.put(&user("di", "c@x")).await);
     }
-    // It is in force from the first write on.
+    // After a restart, the index is enforced from the first write.
     let users = Weir::open(dir.path()).unwrap().collection::<User>();
-    taken(users.put(&user("di", "c@x")).await);
+    violation(users.put(&user("di", "c@x")).await);
     users.put(&user("di", "d@x")).await.unwrap();
 }

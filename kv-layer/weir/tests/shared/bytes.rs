@@ -1,17 +1,17 @@
-//! Tables of bytes.
+//! Key-value tables of byte strings.
 
 use std::thread;
 use std::time::{Duration, SystemTime};
 
 use weir::{Error, Revision, Weir};
 
-use super::wait_for;
+use super::block_on;
 
 fn at(offset: i64) -> Revision {
     Revision { partition: 0, offset }
 }
 
-pub(crate) async fn rows_are_written_under_conditions(db: Weir) {
+pub(crate) async fn writes_check_their_preconditions(db: Weir) {
     let kv = db.kv("sessions");
     assert_eq!(kv.get("a").await.unwrap(), None);
     assert!(!kv.delete("a").await.unwrap());
@@ -41,7 +41,7 @@ pub(crate) async fn rows_are_written_under_conditions(db: Weir) {
     assert!(entry.written.elapsed().unwrap() < Duration::from_secs(60) && entry.written < SystemTime::now());
 }
 
-pub(crate) async fn what_cannot_be_is_refused_with_words_that_help(db: Weir) {
+pub(crate) async fn rejects_oversized_rows_and_invalid_topic_names(db: Weir) {
     let kv = db.kv("t");
     let refused = kv.put(vec![b'k'; 16 * 1024 + 1], "v").await.unwrap_err();
     assert_eq!(refused.to_string(), "the key is larger than 16384 bytes");
@@ -50,18 +50,18 @@ pub(crate) async fn what_cannot_be_is_refused_with_words_that_help(db: Weir) {
     assert_eq!(kv.len().await.unwrap(), 0);
     let refused = db.kv("no/topic").put("k", "v").await.unwrap_err();
     assert!(matches!(refused, Error::Invalid { .. }), "{refused}");
-    // A row as large as it may be.
+    // A row just below the size limit.
     kv.put("k", vec![b'v'; (1 << 20) - 200]).await.unwrap();
     assert_eq!(kv.get("k").await.unwrap().unwrap().len(), (1 << 20) - 200);
 }
 
-pub(crate) async fn a_counter_that_many_threads_count_loses_nothing(db: Weir) {
+pub(crate) async fn concurrent_increments_are_not_lost(db: Weir) {
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
                 let kv = db.kv("counters");
                 for _ in 0..250 {
-                    wait_for(kv.increment("n", 1)).unwrap();
+                    block_on(kv.increment("n", 1)).unwrap();
                 }
             });
         }
@@ -70,7 +70,7 @@ pub(crate) async fn a_counter_that_many_threads_count_loses_nothing(db: Weir) {
     assert_eq!(count.as_deref(), Some(&b"1000"[..]));
 }
 
-pub(crate) async fn rows_with_a_prefix_come_in_the_order_of_their_keys(db: Weir) {
+pub(crate) async fn scan_prefix_returns_rows_in_key_order(db: Weir) {
     let orders = db.kv("orders");
     for key in ["b/2", "a/10", "b/1", "c", "a/9", "b"] {
         orders.put(key, "").await.unwrap();
@@ -86,7 +86,7 @@ pub(crate) async fn rows_with_a_prefix_come_in_the_order_of_their_keys(db: Weir)
     assert!(keys("d").await.is_empty());
 }
 
-pub(crate) async fn rows_end_when_they_are_to(db: Weir) {
+pub(crate) async fn rows_expire_after_their_ttl(db: Weir) {
     let sessions = db.kv("sessions");
     let (soon, late) = (Duration::from_millis(30), Duration::from_secs(3_600));
     sessions.put_with_ttl("a", "1", soon).await.unwrap();
@@ -94,7 +94,7 @@ pub(crate) async fn rows_end_when_they_are_to(db: Weir) {
     sessions.put_with_ttl("c", "1", late).await.unwrap();
     assert_eq!(sessions.persist("b").await, Ok(true));
     assert_eq!(sessions.row("b").await.unwrap().unwrap().expires, None);
-    // A change leaves the end as it is.
+    // Updates keep the expiry time.
     sessions.increment("c", 1).await.unwrap();
     let end = sessions.row("c").await.unwrap().unwrap().expires.unwrap();
     assert!(end > SystemTime::now() + late / 2);
@@ -116,7 +116,7 @@ pub(crate) async fn rows_end_when_they_are_to(db: Weir) {
     assert_eq!(sessions.expire("a", late).await, Ok(false));
     sessions.insert("a", "2").await.unwrap();
     assert_eq!(sessions.row("a").await.unwrap().unwrap().expires, None);
-    // What has ended is deleted, and what was written anew is not.
+    // Expired rows are deleted, and the others remain.
     sessions.expire("a", Duration::ZERO).await.unwrap();
     sessions.expire("b", Duration::MAX).await.unwrap();
     let before = sessions.put("d", "").await.unwrap();
@@ -126,7 +126,7 @@ pub(crate) async fn rows_end_when_they_are_to(db: Weir) {
     assert_eq!(sessions.len().await, Ok(3));
 }
 
-pub(crate) async fn who_asks_all_the_time_lets_others_have_their_turn(db: Weir) {
+pub(crate) async fn polling_reader_does_not_starve_other_futures(db: Weir) {
     let locks = db.kv("locks");
     locks.put("busy", "").await.unwrap();
     let waits = async { while locks.exists("busy").await.unwrap() {} };

@@ -1,4 +1,4 @@
-//! Rows that are read from memory.
+//! The in-process row cache.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use weir::Weir;
 
 use super::{User, user};
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let begun = Instant::now();
     while !holds().await {
         assert!(begun.elapsed() < Duration::from_secs(60), "{what}");
@@ -14,12 +14,12 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-pub(crate) async fn a_cache_follows_its_table(db: Weir) {
+pub(crate) async fn writes_invalidate_cached_rows(db: Weir) {
     let users = db.collection::<User>();
     users.put(&user("ana", 1)).await.unwrap();
     let cached = users.cached(10);
     let age = async |id: &str| cached.get(id).await.unwrap().map(|user| user.age);
-    until("a row is kept", async || {
+    wait_until("a row is kept", async || {
         age("ana").await == Some(1) && cached.hits() > 0
     })
     .await;
@@ -29,12 +29,12 @@ pub(crate) async fn a_cache_follows_its_table(db: Weir) {
     );
 
     users.put_many([&user("ana", 2), &user("bo", 2)]).await.unwrap();
-    until("writes are read", async || {
+    wait_until("writes are read", async || {
         age("ana").await == Some(2) && age("bo").await == Some(2)
     })
     .await;
     users.delete("bo").await.unwrap();
-    until("a deletion is read", async || age("bo").await.is_none()).await;
+    wait_until("a deletion is read", async || age("bo").await.is_none()).await;
 
     cached.put(&user("ana", 3)).await.unwrap();
     assert_eq!(age("ana").await, Some(3));

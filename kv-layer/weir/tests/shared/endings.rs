@@ -1,4 +1,4 @@
-//! Searches that end in fields, numbers, groups, samples and related rows.
+//! Projections, aggregates, samples and joins.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ fn payment(id: u64, user: Option<&str>, cents: u64) -> Payment {
     }
 }
 
-/// Four users, of whom the last was written by somebody else, with nothing but an age.
+/// Creates four users. The last is written as raw JSON with only an age.
 async fn users(db: &Weir) -> Collection<User> {
     let of = |id, age, city: &str| User {
         home_city: Some(city.into()),
@@ -48,11 +48,11 @@ async fn users(db: &Weir) -> Collection<User> {
     users
 }
 
-fn reason<T: std::fmt::Debug>(answer: weir::Result<T>) -> String {
+fn error_message<T: std::fmt::Debug>(answer: weir::Result<T>) -> String {
     answer.unwrap_err().to_string()
 }
 
-pub(crate) async fn rows_are_summed_up_whole_and_in_groups(db: Weir) {
+pub(crate) async fn aggregates_all_rows_and_groups(db: Weir) {
     assert_eq!(db.collection::<User>().all().sum(|u| u.age).await, Ok(0));
     let users = users(&db).await;
     let nobody = || users.find(|u| u.age.gt(999));
@@ -67,9 +67,9 @@ pub(crate) async fn rows_are_summed_up_whole_and_in_groups(db: Weir) {
         (nobody().avg(|u| u.age).await, nobody().max(|u| u.age).await),
         (Ok(None), Ok(None))
     );
-    assert!(reason(users.all().sum::<u8, _>(|u| u.age).await).starts_with("sum(age) cannot be read as u8"));
+    assert!(error_message(users.all().sum::<u8, _>(|u| u.age).await).starts_with("sum(age) cannot be read as u8"));
 
-    // Order, limit and cursor say which rows are meant.
+    // Order, limit and cursor select the rows to aggregate.
     let oldest = || users.all().order_by(|u| u.age.desc());
     assert_eq!(oldest().limit(2).sum(|u| u.age).await, Ok(244));
     assert_eq!(oldest().limit(0).sum(|u| u.age).await, Ok(0));
@@ -86,7 +86,7 @@ pub(crate) async fn rows_are_summed_up_whole_and_in_groups(db: Weir) {
     assert_eq!(by_city().min(|u| u.age).await.unwrap()[2], (city("Oslo"), Some(31)));
     assert_eq!(by_city().max(|u| u.age).await.unwrap()[2], (city("Oslo"), Some(44)));
     assert_eq!(by_city().avg(|u| u.age).await.unwrap()[2], (city("Oslo"), Some(37.5)));
-    assert!(reason(by_city().count::<String>().await).contains("`Option`"));
+    assert!(error_message(by_city().count::<String>().await).contains("`Option`"));
     let roles = users.all().group_by(|u| (u.role, u.active)).count().await;
     assert_eq!(roles, Ok(vec![((Role::Admin, false), 1), ((Role::Guest, false), 3)]));
     assert_eq!(
@@ -99,7 +99,8 @@ pub(crate) async fn rows_are_summed_up_whole_and_in_groups(db: Weir) {
 
     db.kv("users").put("ed", r#"{"age":"old"}"#).await.unwrap();
     assert!(
-        reason(users.all().sum::<u64, _>(|u| u.age).await).starts_with("row 'ed' does not have a number in field age")
+        error_message(users.all().sum::<u64, _>(|u| u.age).await)
+            .starts_with("row 'ed' does not have a number in field age")
     );
     assert_eq!(users.all().skip_invalid().sum(|u| u.age).await, Ok(280));
 
@@ -112,7 +113,7 @@ pub(crate) async fn rows_are_summed_up_whole_and_in_groups(db: Weir) {
     assert!(payments.all().sum::<u64, _>(|p| p.cents).await.is_err());
 }
 
-pub(crate) async fn some_fields_are_read_or_some_rows(db: Weir) {
+pub(crate) async fn selects_fields_and_samples_rows(db: Weir) {
     let users = users(&db).await;
     let young = users
         .find(|u| u.age.lt(10))
@@ -140,7 +141,7 @@ pub(crate) async fn some_fields_are_read_or_some_rows(db: Weir) {
     assert!(said.starts_with("users  select age  order by"), "{said}");
 
     let mut drawn = BTreeSet::new();
-    // Three rows, each of which is missed once in three times.
+    // Each sample omits one of the three rows, so repeat until all have almost certainly appeared.
     for _ in 0..40 {
         let sample = users.find(|u| u.age.lt(100)).sample(2).await.unwrap();
         assert!(sample.len() == 2 && sample[0] != sample[1]);
@@ -149,9 +150,9 @@ pub(crate) async fn some_fields_are_read_or_some_rows(db: Weir) {
     assert_eq!(Vec::from_iter(drawn), ["ana", "bo", "di"]);
     assert_eq!(users.all().sample(9).await.unwrap().len(), 4);
     assert_eq!(users.all().sample(0).await, Ok(Vec::new()));
-    assert!(reason(users.all().sample(10_001).await).contains("at most 10000 rows"));
+    assert!(error_message(users.all().sample(10_001).await).contains("at most 10000 rows"));
 
-    // A transaction counts what it has written, and rests on what it has counted.
+    // A transaction's aggregates include its own writes, and conflict with concurrent inserts.
     let tx = db.begin();
     let within = tx.collection::<User>();
     within.delete("cy").await.unwrap();
@@ -164,7 +165,7 @@ pub(crate) async fn some_fields_are_read_or_some_rows(db: Weir) {
     assert!(matches!(tx.commit().await, Err(Error::Conflict { .. })));
 }
 
-pub(crate) async fn rows_come_with_those_that_belong_to_them(db: Weir) {
+pub(crate) async fn joins_return_related_rows(db: Weir) {
     let (users, payments) = (users(&db).await, db.collection::<Payment>());
     let paid = [
         (1, Some("ana"), 5),
@@ -209,8 +210,8 @@ pub(crate) async fn rows_come_with_those_that_belong_to_them(db: Weir) {
         .await
         .unwrap();
     assert_eq!([&found[0].1, &found[1].1], [&Some(line("tea/cups", 1, 1)), &None]);
-    assert!(reason(payments.all().with_one(&lines, |p| p.shop).await).contains("as many fields"));
-    assert!(reason(lines.all().with_many(&payments, |p| p.shop).await).contains("several fields"));
+    assert!(error_message(payments.all().with_one(&lines, |p| p.shop).await).contains("as many fields"));
+    assert!(error_message(lines.all().with_many(&payments, |p| p.shop).await).contains("several fields"));
 
     let tx = db.begin();
     let within = tx.collection::<Payment>();
@@ -218,7 +219,7 @@ pub(crate) async fn rows_come_with_those_that_belong_to_them(db: Weir) {
     let found = tx.collection::<User>().all().with_many(&within, |p| p.user).await;
     assert_eq!(ids(found.unwrap()), [vec![3], vec![1], vec![2], vec![]]);
 
-    // More keys than one search names.
+    // The keys exceed the size of one batch.
     let long: Vec<_> = (0..20).map(|n| user(&format!("x{n:010000}"), 1)).collect();
     let paid: Vec<_> = long
         .iter()

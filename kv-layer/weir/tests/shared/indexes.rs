@@ -1,4 +1,4 @@
-//! Searches by indexes.
+//! Queries that use secondary indexes.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use weir::{Collection, Weir};
 
-use super::{wait_for, without_runtime};
+use super::{block_on, without_runtime};
 
 #[derive(Collection, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[collection("parcels", index(address.city, grams))]
@@ -16,11 +16,11 @@ struct Parcel {
     grams: u32,
     #[index]
     labels: Vec<String>,
-    address: Place,
+    address: Address,
 }
 
 #[derive(Collection, Serialize, Deserialize, Clone, Debug, PartialEq)]
-struct Place {
+struct Address {
     city: String,
 }
 
@@ -34,13 +34,13 @@ fn parcel(number: u32) -> Parcel {
         } else {
             Vec::new()
         },
-        address: Place {
+        address: Address {
             city: cities[number as usize % 3].into(),
         },
     }
 }
 
-pub(crate) async fn indexes_and_settings_belong_to_the_topic(db: Weir) {
+pub(crate) async fn lists_drops_and_alters_indexes(db: Weir) {
     let parcels = db.collection::<Parcel>();
     parcels.put(&parcel(1)).await.unwrap();
     let mut indexes = parcels.indexes().await.unwrap();
@@ -51,7 +51,7 @@ pub(crate) async fn indexes_and_settings_belong_to_the_topic(db: Weir) {
     assert_eq!(parcels.indexes().await.unwrap(), ["address.city+grams"]);
     let explained = parcels.find(|p| p.labels.contains("up")).explain().await.unwrap();
     assert!(explained.contains("no index"), "{explained}");
-    // A type gives its indexes once.
+    // A row type creates its indexes only once, so the dropped one does not return.
     assert_eq!(
         db.collection::<Parcel>().indexes().await.unwrap(),
         ["address.city+grams"]
@@ -79,7 +79,7 @@ pub(crate) async fn indexes_and_settings_belong_to_the_topic(db: Weir) {
     }
 }
 
-pub(crate) async fn an_index_finds_what_a_search_of_all_rows_finds(db: Weir) {
+pub(crate) async fn index_lookup_matches_full_scan(db: Weir) {
     let parcels = db.collection::<Parcel>();
     let rows: Vec<_> = (0..120_000).map(parcel).collect();
     parcels.put_many(&rows[..60_000]).await.unwrap();
@@ -91,7 +91,7 @@ pub(crate) async fn an_index_finds_what_a_search_of_all_rows_finds(db: Weir) {
         rows.iter().filter(is_light).cloned().collect()
     };
     assert_eq!(light.clone().await.unwrap(), expected(&rows[..60_000]));
-    // Rows that come later are in it, those that change or go are not.
+    // The index reflects later inserts, updates and deletes.
     parcels.put_many(&rows[60_000..]).await.unwrap();
     assert_eq!(light.clone().await.unwrap(), expected(&rows));
     assert_eq!(parcels.find(|p| p.labels.contains("glass")).count().await, Ok(240));
@@ -110,7 +110,7 @@ pub(crate) async fn an_index_finds_what_a_search_of_all_rows_finds(db: Weir) {
     assert_eq!(changed, Ok(40));
 }
 
-pub(crate) async fn rows_that_move_in_an_index_are_found_all_the_same(db: Weir) {
+pub(crate) async fn index_scan_finds_concurrently_updated_rows(db: Weir) {
     without_runtime(|| move_rows(&db));
 }
 
@@ -122,9 +122,9 @@ fn move_rows(db: &Weir) {
             ..parcel(n * 3)
         })
         .collect();
-    wait_for(parcels.put_many(&rows)).unwrap();
+    block_on(parcels.put_many(&rows)).unwrap();
     let light = || parcels.find(|p| p.address.city.eq("Oslo") & p.grams.one_of([1, 3]));
-    assert_eq!(wait_for(light().count()), Ok(300));
+    assert_eq!(block_on(light().count()), Ok(300));
     let done = std::sync::atomic::AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -137,11 +137,11 @@ fn move_rows(db: &Weir) {
                         ..row.clone()
                     })
                     .collect();
-                wait_for(parcels.put_many(&moved)).unwrap();
+                block_on(parcels.put_many(&moved)).unwrap();
             }
         });
         let begun = Instant::now();
-        let counts = (0..300).map(|_| wait_for(light().count()));
+        let counts = (0..300).map(|_| block_on(light().count()));
         let wrong = counts
             .take_while(|_| begun.elapsed() < Duration::from_secs(5))
             .find(|count| *count != Ok(300));

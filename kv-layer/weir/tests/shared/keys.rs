@@ -1,4 +1,4 @@
-//! What keys are, and their order: by the types of their fields.
+//! Typed keys and their sort order.
 
 use serde::{Deserialize, Serialize};
 use weir::{Collection, Weir};
@@ -24,7 +24,7 @@ fn numbers(orders: &[Order]) -> Vec<i64> {
     orders.iter().map(|order| order.number).collect()
 }
 
-pub(crate) async fn rows_with_numbers_as_keys_come_in_their_order(db: Weir) {
+pub(crate) async fn numeric_keys_sort_numerically(db: Weir) {
     let orders = db.collection::<Order>();
     for number in [10, 9, -3, 200, 1, i64::MAX] {
         orders
@@ -53,9 +53,9 @@ pub(crate) async fn rows_with_numbers_as_keys_come_in_their_order(db: Weir) {
         }
     }
     assert_eq!(read, all);
-    // What begins with a digit lies apart.
+    // A prefix matches keys that are not adjacent in numeric order.
     assert_eq!(numbers(&orders.all().prefix("1").await.unwrap()), [1, 10]);
-    // The key decides between rows that are equal in an order.
+    // The key breaks ties.
     assert_eq!(
         numbers(
             &orders
@@ -66,12 +66,12 @@ pub(crate) async fn rows_with_numbers_as_keys_come_in_their_order(db: Weir) {
         ),
         all[2..]
     );
-    // Keys of another kind are refused, whoever writes.
+    // A key of the wrong type is rejected, even through the untyped API.
     let refused = db.kv("orders").put("nine", "{}").await.unwrap_err();
     assert!(refused.to_string().contains("kv.key=int"), "{refused}");
 }
 
-pub(crate) async fn each_field_of_a_key_has_its_own_order(db: Weir) {
+pub(crate) async fn composite_keys_sort_by_typed_fields(db: Weir) {
     let lines = db.collection::<Line>();
     for (shop, number) in [("b", 1), ("a", 10), ("a", 9), ("a/b", 2)] {
         lines
@@ -94,8 +94,8 @@ pub(crate) async fn each_field_of_a_key_has_its_own_order(db: Weir) {
     assert_eq!(seen(lines.all().prefix("a/").await.unwrap()), [a9, a10]);
 }
 
-pub(crate) async fn a_table_of_older_days_keeps_its_order(db: Weir) {
-    // Such a one says nothing of its keys, or takes any.
+pub(crate) async fn table_without_key_format_keeps_byte_order(db: Weir) {
+    // A table created through `kv` accepts any bytes as keys.
     let old = db.kv("orders");
     for number in ["9", "10"] {
         old.put(number, r#"{"paid":true}"#).await.unwrap();

@@ -1,10 +1,10 @@
-//! Changes of many rows.
+//! Bulk updates and deletes.
 
 use weir::{Error, Weir};
 
 use super::{User, user};
 
-pub(crate) async fn many_rows_are_changed_by_a_condition(db: Weir) {
+pub(crate) async fn updates_deletes_and_rewrites_matching_rows(db: Weir) {
     let users = db.collection::<User>();
     let rows: Vec<_> = (0..1000).map(|n| user(&n.to_string(), n)).collect();
     users.put_many(&rows).await.unwrap();
@@ -21,7 +21,7 @@ pub(crate) async fn many_rows_are_changed_by_a_condition(db: Weir) {
     assert_eq!(users.find(|u| u.tags.is_none()).count().await, Ok(0));
 }
 
-pub(crate) async fn a_row_that_does_not_fit_keeps_no_other_from_being_changed(db: Weir) {
+pub(crate) async fn bulk_update_continues_after_undecodable_row(db: Weir) {
     let users = db.collection::<User>();
     let rows: Vec<_> = (0..600).map(|n| user(&n.to_string(), n)).collect();
     users.put_many(&rows).await.unwrap();

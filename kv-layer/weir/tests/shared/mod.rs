@@ -1,4 +1,5 @@
-//! What programs do with a database, whichever side has it: the embedded one runs this in `collection.rs`, a broker in its own tests.
+//! Tests for both backends. `embedded/collection.rs` runs them on an embedded database, and the broker's tests on a
+//! remote one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,89 +24,90 @@ pub(crate) mod transactions;
 pub(crate) mod types;
 pub(crate) mod watch;
 
-/// Runs each test on a database that `$open` gives, with what has to stay as long.
+/// Generates a test for each listed function. `$open` yields a database, and a guard that must live until the test
+/// ends.
 macro_rules! run_all {
     ($open:expr) => {
         $crate::shared::run_all! { $open;
             bytes {
-                rows_are_written_under_conditions,
-                what_cannot_be_is_refused_with_words_that_help,
-                a_counter_that_many_threads_count_loses_nothing,
+                writes_check_their_preconditions,
+                rejects_oversized_rows_and_invalid_topic_names,
+                concurrent_increments_are_not_lost,
                 keys_and_values_can_be_any_bytes,
-                rows_with_a_prefix_come_in_the_order_of_their_keys,
-                rows_end_when_they_are_to,
-                who_asks_all_the_time_lets_others_have_their_turn,
+                scan_prefix_returns_rows_in_key_order,
+                rows_expire_after_their_ttl,
+                polling_reader_does_not_starve_other_futures,
             }
             cached {
-                a_cache_follows_its_table,
+                writes_invalidate_cached_rows,
             }
             endings {
-                rows_are_summed_up_whole_and_in_groups,
-                some_fields_are_read_or_some_rows,
-                rows_come_with_those_that_belong_to_them,
+                aggregates_all_rows_and_groups,
+                selects_fields_and_samples_rows,
+                joins_return_related_rows,
             }
             indexes {
-                indexes_and_settings_belong_to_the_topic,
-                an_index_finds_what_a_search_of_all_rows_finds,
-                rows_that_move_in_an_index_are_found_all_the_same,
+                lists_drops_and_alters_indexes,
+                index_lookup_matches_full_scan,
+                index_scan_finds_concurrently_updated_rows,
             }
             keys {
-                rows_with_numbers_as_keys_come_in_their_order,
-                each_field_of_a_key_has_its_own_order,
-                a_table_of_older_days_keeps_its_order,
+                numeric_keys_sort_numerically,
+                composite_keys_sort_by_typed_fields,
+                table_without_key_format_keeps_byte_order,
             }
             many {
-                many_rows_are_changed_by_a_condition,
-                a_row_that_does_not_fit_keeps_no_other_from_being_changed,
+                updates_deletes_and_rewrites_matching_rows,
+                bulk_update_continues_after_undecodable_row,
             }
             past {
-                rows_are_read_as_they_were,
-                the_past_has_its_keys_in_their_order,
-                a_group_goes_on_behind_what_it_has_confirmed,
+                reads_rows_as_of_time_or_revision,
+                point_in_time_pages_are_in_key_order,
+                watcher_group_resumes_after_confirmed_position,
             }
             queries {
-                fields_that_a_row_lacks_have_their_default_in_conditions,
-                conditions_find_rows_and_have_a_text,
+                conditions_use_default_for_missing_fields,
+                typed_conditions_match_rows_and_format_as_text,
                 a_query_sorts_and_limits,
-                pages_follow_each_other,
-                a_large_table_is_searched_only_if_that_is_allowed,
+                pagination_and_streaming_return_every_row_once,
+                full_scan_of_large_table_requires_scan_option,
             }
             rows {
                 rows_are_written_and_read_by_their_key,
-                a_row_is_changed_in_place_and_keeps_its_key,
-                a_key_of_several_fields_is_joined,
-                a_stored_row_that_does_not_fit_is_named,
-                the_key_of_a_row_is_that_of_its_record,
-                what_was_written_before_a_table_held_json_is_no_row,
-                what_could_not_be_read_again_is_not_written,
-                a_change_leaves_what_the_type_does_not_know,
-                rows_without_their_keys_fields_are_found_whatever_indexes_there_are,
-                no_runtime_is_needed,
-                each_future_can_go_to_another_thread,
+                update_is_atomic_and_cannot_change_key,
+                composite_keys_are_joined_and_escaped,
+                decode_error_names_the_row,
+                record_key_overrides_key_fields_in_value,
+                non_json_records_are_skipped_after_switch_to_json,
+                rejects_rows_that_cannot_be_deserialized,
+                update_preserves_unknown_fields,
+                queries_find_rows_that_omit_key_fields,
+                works_without_async_runtime,
+                all_futures_are_send,
             }
             savepoints {
-                a_transaction_goes_back_to_a_savepoint,
+                rolls_back_to_savepoint,
             }
             text {
-                the_best_rows_for_some_words_come_first,
-                pages_of_the_best_rows_hold_while_others_are_written,
-                a_transaction_rests_on_the_words_that_it_has_found,
+                results_are_sorted_by_relevance,
+                ranked_pagination_is_stable_under_concurrent_writes,
+                transaction_conflicts_if_write_changes_search_results,
             }
             transactions {
-                a_transaction_happens_at_once_or_not_at_all,
-                what_a_search_has_found_holds_when_it_is_written,
-                a_search_sees_what_its_transaction_has_written,
-                a_transaction_reads_and_writes_bytes_as_others_do,
-                a_transaction_can_be_ended_by_hand,
-                a_transaction_knows_revisions_from_before,
+                transactions_are_atomic,
+                query_results_are_validated_at_commit,
+                queries_see_own_writes,
+                transaction_supports_kv_operations,
+                explicit_commit_and_rollback,
+                transaction_reports_revisions_from_before_its_writes,
             }
             types {
-                rows_are_tidied_or_refused_however_they_are_written,
+                before_write_runs_on_every_write_path,
                 older_rows_are_converted_when_read_and_upgraded_once,
             }
             watch {
-                a_row_that_leaves_a_query_is_told_as_deleted,
-                a_watcher_is_told_of_every_change_and_goes_on_where_it_was,
+                row_that_stops_matching_is_reported_as_deleted,
+                watch_delivers_every_change_and_resumes_from_cursor,
             }
         }
     };
@@ -113,7 +115,7 @@ macro_rules! run_all {
         $(mod $topic {
             $(#[tokio::test(flavor = "multi_thread")]
             async fn $name() {
-                let (db, _stays) = $open.await;
+                let (db, _guard) = $open.await;
                 crate::shared::$topic::$name(db).await;
             })*
         })*
@@ -180,7 +182,7 @@ pub(crate) mod cents {
     }
 }
 
-/// Its topic is `order_line`.
+/// Uses the default topic name, `order_line`.
 #[derive(Collection, Serialize, Deserialize, Clone, Debug, PartialEq)]
 pub(crate) struct OrderLine {
     #[key]
@@ -217,23 +219,22 @@ pub(crate) async fn ids(query: weir::Query<User>) -> Vec<String> {
     users.into_iter().map(|user| user.id).collect()
 }
 
-/// Does something on a thread of its own, where no runtime is: in a task of tokio's who waits by himself may wait for ever.
+/// Runs `work` on a thread without a runtime. Blocking on a future inside a Tokio task could hang.
 pub(crate) fn without_runtime<R: Send>(work: impl FnOnce() -> R + Send) -> R {
     thread::scope(|scope| scope.spawn(work).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Wakes the thread that waits.
-pub(crate) struct Waiting(Thread);
+pub(crate) struct ThreadWaker(Thread);
 
-impl Wake for Waiting {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
 }
 
-/// Waits for a future on this thread.
-pub(crate) fn wait_for<F: Future>(work: F) -> F::Output {
-    let waker = Waker::from(Arc::new(Waiting(thread::current())));
+/// Blocks the current thread on a future.
+pub(crate) fn block_on<F: Future>(work: F) -> F::Output {
+    let waker = Waker::from(Arc::new(ThreadWaker(thread::current())));
     let mut work = std::pin::pin!(work);
     loop {
         match work.as_mut().poll(&mut Context::from_waker(&waker)) {

@@ -1,4 +1,4 @@
-//! Other states than the newest, and watchers that are remembered.
+//! Point-in-time reads, follower reads and watcher groups.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,20 +7,20 @@ use weir::{Error, Revision, Weir};
 use super::watch::told;
 use super::{User, ids, line, user};
 
-const HOUR: [(&str, &str); 1] = [("min.compaction.lag.ms", "3600000")];
+const HOUR_OF_HISTORY: [(&str, &str); 1] = [("min.compaction.lag.ms", "3600000")];
 
-fn refused<T: std::fmt::Debug>(answer: weir::Result<T>) -> String {
+fn as_of_error<T: std::fmt::Debug>(answer: weir::Result<T>) -> String {
     match answer {
         Err(Error::Invalid { field, reason }) if field.as_deref() == Some("as_of") => reason,
         other => panic!("{other:?}"),
     }
 }
 
-pub(crate) async fn rows_are_read_as_they_were(db: Weir) {
+pub(crate) async fn reads_rows_as_of_time_or_revision(db: Weir) {
     let users = db.collection::<User>();
     let first = users.put(&user("ana", 1)).await.unwrap();
-    assert!(refused(users.as_of(first).get("ana").await).contains("set min.compaction.lag.ms"));
-    db.alter("users", &HOUR).await.unwrap();
+    assert!(as_of_error(users.as_of(first).get("ana").await).contains("set min.compaction.lag.ms"));
+    db.alter("users", &HOUR_OF_HISTORY).await.unwrap();
     users.put(&user("cy", 30)).await.unwrap();
     let last = users.put(&user("bo", 20)).await.unwrap();
     let time = users.entry("bo").await.unwrap().unwrap().written;
@@ -45,21 +45,21 @@ pub(crate) async fn rows_are_read_as_they_were(db: Weir) {
     }
     assert_eq!(users.as_of(first).all().await.unwrap(), [user("ana", 1)]);
     let day = Duration::from_secs(86_400);
-    assert!(refused(users.as_of(time - day).all().await).contains("keeps 3600000 ms of history"));
-    assert!(refused(users.as_of(time + day).get("cy").await).contains("in the future"));
+    assert!(as_of_error(users.as_of(time - day).all().await).contains("keeps 3600000 ms of history"));
+    assert!(as_of_error(users.as_of(time + day).get("cy").await).contains("in the future"));
     let unknown = Revision { offset: 99, ..first };
-    assert!(refused(users.as_of(unknown).get("cy").await).contains("no revision 0:99"));
+    assert!(as_of_error(users.as_of(unknown).get("cy").await).contains("no revision 0:99"));
     assert_eq!(ids(users.follower().find(|u| u.age.gte(40))).await, ["ana", "di"]);
     assert_eq!(db.kv("none").follower().get("a").await, Ok(None));
     assert_eq!(db.kv("none").as_of(time).len().await, Ok(0));
 }
 
-pub(crate) async fn the_past_has_its_keys_in_their_order(db: Weir) {
+pub(crate) async fn point_in_time_pages_are_in_key_order(db: Weir) {
     let lines = db.collection::<super::OrderLine>();
     let rows: Vec<_> = (0..700).map(|number| line("tea", number, 1)).collect();
     lines.put(&line("rum", 1, 1)).await.unwrap();
     let last = *lines.put_many(&rows).await.unwrap().last().unwrap();
-    db.alter("order_line", &HOUR).await.unwrap();
+    db.alter("order_line", &HOUR_OF_HISTORY).await.unwrap();
     assert_eq!(lines.delete_where(|l| l.number.gte(5)).await, Ok(695));
     let (mut found, mut after) = (Vec::new(), None);
     loop {
@@ -73,11 +73,11 @@ pub(crate) async fn the_past_has_its_keys_in_their_order(db: Weir) {
     }
 }
 
-pub(crate) async fn a_group_goes_on_behind_what_it_has_confirmed(db: Weir) {
+pub(crate) async fn watcher_group_resumes_after_confirmed_position(db: Weir) {
     let users = db.collection::<User>();
     users.put(&user("ana", 31)).await.unwrap();
     let mailer = || users.watch().group("mailer");
-    // Its beginning is remembered, too.
+    // The starting position is committed too.
     mailer().begin().await.unwrap();
     users.put(&user("bo", 20)).await.unwrap();
     users.put(&user("cy", 30)).await.unwrap();
@@ -87,7 +87,7 @@ pub(crate) async fn a_group_goes_on_behind_what_it_has_confirmed(db: Weir) {
     assert_eq!(told(&mut watch, 1).await, ["cy 30"]);
     drop(watch);
     assert_eq!(told(&mut mailer().with_current(), 1).await, ["cy 30"]);
-    // Another group has its own place, and is told of rows that it had in an earlier life.
+    // Another group has its own position, and gets deletions for rows that it received before it restarted.
     let adults = || users.watch().group("adults").with_current().find(|u| u.age.gte(18));
     let mut watch = adults();
     assert_eq!(told(&mut watch, 3).await, ["ana 31", "bo 20", "cy 30"]);

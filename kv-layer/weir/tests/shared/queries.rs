@@ -1,10 +1,10 @@
-//! Searches.
+//! Query conditions, sorting and pagination.
 
 use weir::{Error, Weir};
 
 use super::{Address, Country, Role, User, ids, user};
 
-pub(crate) async fn fields_that_a_row_lacks_have_their_default_in_conditions(db: Weir) {
+pub(crate) async fn conditions_use_default_for_missing_fields(db: Weir) {
     let users = db.collection::<User>();
     let admin = User {
         role: Role::Admin,
@@ -25,7 +25,7 @@ pub(crate) async fn fields_that_a_row_lacks_have_their_default_in_conditions(db:
     assert_eq!(users.delete_where(|u| u.role.ne(Role::Guest)).await, Ok(1));
 }
 
-pub(crate) async fn conditions_find_rows_and_have_a_text(db: Weir) {
+pub(crate) async fn typed_conditions_match_rows_and_format_as_text(db: Weir) {
     let users = db.collection::<User>();
     let country = Country { code: "no".into() };
     let ana = User {
@@ -112,7 +112,7 @@ pub(crate) async fn a_query_sorts_and_limits(db: Weir) {
     );
 }
 
-pub(crate) async fn pages_follow_each_other(db: Weir) {
+pub(crate) async fn pagination_and_streaming_return_every_row_once(db: Weir) {
     let users = db.collection::<User>();
     let rows: Vec<_> = (0..100).map(|n| user(&format!("{n:03}"), n % 7)).collect();
     users.put_many(&rows).await.unwrap();
@@ -129,7 +129,7 @@ pub(crate) async fn pages_follow_each_other(db: Weir) {
             pages.extend(page.rows);
             page.next
         } {
-            // It can lie anywhere in the meantime.
+            // The cursor survives a round trip through text, and the deletion of its row.
             search = search.after(next.to_string().parse().unwrap());
             users.delete(&pages.last().unwrap().id).await.unwrap();
         }
@@ -155,7 +155,7 @@ pub(crate) async fn pages_follow_each_other(db: Weir) {
     assert_eq!(users.find(|u| u.id.eq("042") & u.age.eq(1)).await, Ok(vec![]));
 }
 
-pub(crate) async fn a_large_table_is_searched_only_if_that_is_allowed(db: Weir) {
+pub(crate) async fn full_scan_of_large_table_requires_scan_option(db: Weir) {
     let users = db.collection::<User>();
     let rows: Vec<_> = (0..100_001).map(|n| user(&n.to_string(), n)).collect();
     users.put_many(&rows[..100_000]).await.unwrap();

@@ -1,9 +1,9 @@
-//! Rows by their keys.
+//! Reads and writes of typed rows by key.
 
 use serde::{Deserialize, Serialize};
 use weir::{Collection, Error, Weir};
 
-use super::{OrderLine, Part, User, ids, line, user, wait_for, without_runtime};
+use super::{OrderLine, Part, User, block_on, ids, line, user, without_runtime};
 
 #[derive(Collection, Serialize, Deserialize, Clone, Debug, PartialEq)]
 struct Note {
@@ -44,7 +44,7 @@ pub(crate) async fn rows_are_written_and_read_by_their_key(db: Weir) {
     assert_eq!(users.all().count().await, Ok(2));
 }
 
-pub(crate) async fn a_row_is_changed_in_place_and_keeps_its_key(db: Weir) {
+pub(crate) async fn update_is_atomic_and_cannot_change_key(db: Weir) {
     let users = db.collection::<User>();
     let missing = Error::NotFound { key: "ana".into() };
     assert_eq!(users.update("ana", |u| u.age += 1).await, Err(missing));
@@ -66,7 +66,7 @@ pub(crate) async fn a_row_is_changed_in_place_and_keeps_its_key(db: Weir) {
     assert_eq!(users.get("ana").await, Ok(Some(user("ana", 200))));
 }
 
-pub(crate) async fn a_key_of_several_fields_is_joined(db: Weir) {
+pub(crate) async fn composite_keys_are_joined_and_escaped(db: Weir) {
     let lines = db.collection::<OrderLine>();
     let odd = line("a/b 100%", 7, -1);
     lines.put(&odd).await.unwrap();
@@ -75,21 +75,21 @@ pub(crate) async fn a_key_of_several_fields_is_joined(db: Weir) {
     let stored = raw.get("a%2Fb 100%25/7/-1").await.unwrap().unwrap();
     assert_eq!(stored, r#"{"shop":"a/b 100%","number":7,"part":-1,"amount":1}"#);
 
-    // A producer that leaves the key out of the value, or a part of it.
+    // A producer may omit some or all key fields from the value.
     raw.put("a%2Fb 100%25/8/2", r#"{"amount":1}"#).await.unwrap();
     raw.put("c/10/3", r#"{"number":10,"amount":1}"#).await.unwrap();
     let (eighth, tenth) = (line("a/b 100%", 8, 2), line("c", 10, 3));
     assert_eq!(lines.get(("c", 10, Part(3))).await, Ok(Some(tenth.clone())));
     let later = lines.find(|l| l.number.gt(7)).order_by(|l| l.number).await;
     assert_eq!(later, Ok(vec![eighth.clone(), tenth.clone()]));
-    // Where the amount is the same the key decides, by the types of its fields.
+    // The amounts are equal, so the typed key fields decide the order.
     let all = lines.all().order_by(|l| l.amount).await;
     assert_eq!(all, Ok(vec![odd, eighth, tenth.clone()]));
     let changed = lines.update(("c", 10, Part(3)), |l| l.amount = 5).await;
     assert_eq!(changed, Ok(OrderLine { amount: 5, ..tenth }));
 }
 
-pub(crate) async fn a_stored_row_that_does_not_fit_is_named(db: Weir) {
+pub(crate) async fn decode_error_names_the_row(db: Weir) {
     let (users, raw) = (db.collection::<User>(), db.kv("users"));
     users.put(&user("ana", 31)).await.unwrap();
     raw.put("old", r#"{"login":"old","age":1}"#).await.unwrap();
@@ -114,8 +114,8 @@ pub(crate) async fn a_stored_row_that_does_not_fit_is_named(db: Weir) {
     }
 }
 
-/// Whoever writes without the type can give a value another key than the row's.
-pub(crate) async fn the_key_of_a_row_is_that_of_its_record(db: Weir) {
+/// An untyped writer can store key fields that disagree with the record's key.
+pub(crate) async fn record_key_overrides_key_fields_in_value(db: Weir) {
     let (users, lines, raw) = (
         db.collection::<User>(),
         db.collection::<OrderLine>(),
@@ -144,7 +144,7 @@ pub(crate) async fn the_key_of_a_row_is_that_of_its_record(db: Weir) {
     assert_eq!(lines.find(|l| l.shop.eq("a/b")).count().await, Ok(3));
 }
 
-pub(crate) async fn what_was_written_before_a_table_held_json_is_no_row(db: Weir) {
+pub(crate) async fn non_json_records_are_skipped_after_switch_to_json(db: Weir) {
     let (users, raw) = (db.collection::<User>(), db.kv("users"));
     let rows = [("ana", r#"{"age":31}"#), ("bo", "raw"), ("cy", "[1]"), ("di", "raw")];
     raw.put_many(rows).await.unwrap();
@@ -176,7 +176,7 @@ pub(crate) async fn what_was_written_before_a_table_held_json_is_no_row(db: Weir
     assert_eq!(ids(users.all()).await, ["ana", "bo", "cy"]);
 }
 
-pub(crate) async fn what_could_not_be_read_again_is_not_written(db: Weir) {
+pub(crate) async fn rejects_rows_that_cannot_be_deserialized(db: Weir) {
     let notes = db.collection::<Note>();
     let mut note = Note {
         id: 1,
@@ -191,7 +191,7 @@ pub(crate) async fn what_could_not_be_read_again_is_not_written(db: Weir) {
     notes.put(&note).await.unwrap();
     assert!(notes.update(1, |note| note.weight = f64::INFINITY).await.is_err());
     assert_eq!(notes.get(1).await, Ok(Some(note)));
-    // Nothing is compared with what no row can have, or with what is not told from others.
+    // Operands that cannot be stored (NaN) or compared exactly (128 bits) are rejected.
     for search in [
         notes.find(|n| n.weight.eq(f64::NAN)),
         notes.find(|n| n.at.lt(u128::MAX)),
@@ -200,7 +200,7 @@ pub(crate) async fn what_could_not_be_read_again_is_not_written(db: Weir) {
     }
 }
 
-pub(crate) async fn a_change_leaves_what_the_type_does_not_know(db: Weir) {
+pub(crate) async fn update_preserves_unknown_fields(db: Weir) {
     let (users, raw) = (db.collection::<User>(), db.kv("users"));
     let stored = r#"{"age":1,"vip":true,"where":{"zip":"1","floor":3},"homeCity":"Oslo"}"#;
     users.put(&user("ana", 1)).await.unwrap();
@@ -216,7 +216,7 @@ pub(crate) async fn a_change_leaves_what_the_type_does_not_know(db: Weir) {
         (&now["age"], &now["vip"], &now["where"]["floor"], &now["homeCity"]),
         (&2.into(), &true.into(), &3.into(), &serde_json::Value::Null)
     );
-    // A field under an older name is not there twice.
+    // A field stored under an alias is not duplicated.
     raw.put("old", r#"{"login":"old","age":1,"vip":true}"#).await.unwrap();
     assert_eq!(users.rewrite().await, Ok(2));
     assert_eq!(users.get("old").await, Ok(Some(user("old", 1))));
@@ -228,13 +228,13 @@ pub(crate) async fn a_change_leaves_what_the_type_does_not_know(db: Weir) {
     assert_eq!(users.delete_at("ana", revision).await, Ok(false));
 }
 
-pub(crate) async fn rows_without_their_keys_fields_are_found_whatever_indexes_there_are(db: Weir) {
+pub(crate) async fn queries_find_rows_that_omit_key_fields(db: Weir) {
     let (lines, raw) = (db.collection::<OrderLine>(), db.kv("order_line"));
     lines
         .put_many(&[line("a/b", 1, 2), line("a/b", 2, 2), line("c", 1, 2)])
         .await
         .unwrap();
-    // As a producer may write it.
+    // A producer may omit the key fields.
     raw.put("a%2Fb/3/2", r#"{"amount":5}"#).await.unwrap();
     let of_shop = lines.find(|l| l.shop.eq("a/b"));
     assert_eq!(of_shop.clone().count().await, Ok(3));
@@ -247,28 +247,28 @@ pub(crate) async fn rows_without_their_keys_fields_are_found_whatever_indexes_th
     );
     assert_eq!(lines.find(|l| l.shop.starts_with("a")).count().await, Ok(3));
     assert_eq!(lines.all().prefix("a%2Fb/1").count().await, Ok(1));
-    // A lease is taken by one.
+    // Only one writer can acquire a lease.
     let hour = std::time::Duration::from_secs(3_600);
     lines.insert_with_ttl(&line("d", 1, 1), hour).await.unwrap();
     assert!(lines.insert_with_ttl(&line("d", 1, 1), hour).await.is_err());
     assert!(lines.entry(("d", 1, Part(1))).await.unwrap().unwrap().expires.is_some());
-    // Bytes are no place for rows.
+    // Typed rows are rejected by a table with `kv.value=bytes`.
     db.kv("users").put("x", "raw").await.unwrap();
     let refused = db.collection::<User>().put(&user("ana", 1)).await;
     assert!(matches!(refused, Err(Error::Invalid { reason, .. }) if reason.contains("kv.value=bytes")));
 }
 
-pub(crate) async fn no_runtime_is_needed(db: Weir) {
+pub(crate) async fn works_without_async_runtime(db: Weir) {
     let users = db.collection::<User>();
     let work = async {
         users.put(&user("ana", 31)).await?;
         users.update_where(|u| u.age.gt(18), |u| u.active = true).await?;
         users.find(|u| u.active).count().await
     };
-    assert_eq!(without_runtime(|| wait_for(work)), Ok(1));
+    assert_eq!(without_runtime(|| block_on(work)), Ok(1));
 }
 
-pub(crate) async fn each_future_can_go_to_another_thread(db: Weir) {
+pub(crate) async fn all_futures_are_send(db: Weir) {
     let work = async move {
         let users = db.collection::<User>();
         let (id, age) = (String::from("ana"), 18);

@@ -1,10 +1,10 @@
-//! Transactions that take back a part of what they have written.
+//! Partial rollback with savepoints.
 
 use weir::{Error, Weir};
 
 use super::{User, ids, user};
 
-pub(crate) async fn a_transaction_goes_back_to_a_savepoint(db: Weir) {
+pub(crate) async fn rolls_back_to_savepoint(db: Weir) {
     db.collection::<User>().put(&user("ana", 1)).await.unwrap();
     let tx = db.begin();
     let (users, counters) = (tx.collection::<User>(), tx.kv("counters"));
@@ -28,7 +28,7 @@ pub(crate) async fn a_transaction_goes_back_to_a_savepoint(db: Weir) {
     assert_eq!(ids(db.collection::<User>().all()).await, ["ana", "bo", "di"]);
     assert_eq!(db.kv("counters").increment("n", 0).await, Ok(1));
 
-    // What was read behind a savepoint may be why it went back.
+    // Reads after a savepoint are still validated, because they may have caused the rollback.
     let tx = db.begin();
     let (users, before) = (tx.collection::<User>(), tx.savepoint());
     users.update("ana", |ana| ana.age = 7).await.unwrap();

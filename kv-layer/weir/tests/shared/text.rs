@@ -1,4 +1,4 @@
-//! Searches for words.
+//! Full-text search.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn ids(query: Query<Post>) -> Vec<u32> {
     query.await.unwrap().into_iter().map(|post| post.id).collect()
 }
 
-pub(crate) async fn the_best_rows_for_some_words_come_first(db: Weir) {
+pub(crate) async fn results_are_sorted_by_relevance(db: Weir) {
     let posts = db.collection::<Post>();
     let bodies = [
         "Tea, and a long talk about Rust",
@@ -50,7 +50,7 @@ pub(crate) async fn the_best_rows_for_some_words_come_first(db: Weir) {
         ids(posts.find(|p| p.body.matches("tea") & !p.body.matches("rust")).limit(2)).await,
         [4, 3]
     );
-    // The rarer word counts more.
+    // The rarer word has the higher weight.
     assert_eq!(
         ids(posts.find(|p| p.body.matches("tea") | p.body.matches("rust")).limit(3)).await,
         [2, 5, 1]
@@ -95,7 +95,7 @@ pub(crate) async fn the_best_rows_for_some_words_come_first(db: Weir) {
     assert_eq!(posts.delete_where(|p| p.body.matches("tea")).await, Ok(3));
 }
 
-pub(crate) async fn pages_of_the_best_rows_hold_while_others_are_written(db: Weir) {
+pub(crate) async fn ranked_pagination_is_stable_under_concurrent_writes(db: Weir) {
     let posts = db.collection::<Post>();
     let all: Vec<_> = (0..600)
         .map(|id| post(id, &format!("tea {}", "leaf ".repeat(id as usize % 7))))
@@ -108,7 +108,7 @@ pub(crate) async fn pages_of_the_best_rows_hold_while_others_are_written(db: Wei
     while let Some(next) = query {
         let page = next.page().await.unwrap();
         found.extend(page.rows.iter().map(|post| post.id));
-        // These change what the word is worth.
+        // These rows change the term statistics.
         let others: Vec<_> = (0..50)
             .map(|id| post(1_000 + found.len() as u32 + id, "coffee"))
             .collect();
@@ -118,7 +118,7 @@ pub(crate) async fn pages_of_the_best_rows_hold_while_others_are_written(db: Wei
     assert_eq!(found, expected);
 }
 
-pub(crate) async fn a_transaction_rests_on_the_words_that_it_has_found(db: Weir) {
+pub(crate) async fn transaction_conflicts_if_write_changes_search_results(db: Weir) {
     let posts = db.collection::<Post>();
     posts
         .put_many(&[post(1, "tea and cake"), post(2, "tea and a lot of cake")])

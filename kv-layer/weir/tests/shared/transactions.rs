@@ -1,4 +1,4 @@
-//! Several rows at once.
+//! Transactions.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use weir::{Error, Weir};
 
 use super::{User, ids, user};
 
-pub(crate) async fn a_transaction_happens_at_once_or_not_at_all(db: Weir) {
+pub(crate) async fn transactions_are_atomic(db: Weir) {
     let users = db.collection::<User>();
     users.put_many([&user("ana", 50), &user("bo", 50)]).await.unwrap();
-    // A row gets another key.
+    // Rename a key.
     let moved = db.transaction(async |tx| {
         let users = tx.collection::<User>();
         let Some(ana) = users.get("ana").await? else {
@@ -27,7 +27,7 @@ pub(crate) async fn a_transaction_happens_at_once_or_not_at_all(db: Weir) {
     });
     assert_eq!(moved.await, Ok(true));
     assert_eq!(ids(users.all()).await, ["anna", "bo"]);
-    // An error leaves all as it was.
+    // An error rolls back all writes.
     let refused = db.transaction(async |tx| {
         let users = tx.collection::<User>();
         users.update("bo", |bo| bo.age = 0).await?;
@@ -35,7 +35,7 @@ pub(crate) async fn a_transaction_happens_at_once_or_not_at_all(db: Weir) {
     });
     assert!(matches!(refused.await, Err(Error::Exists { .. })));
     assert_eq!(users.get("bo").await.unwrap().unwrap().age, 50);
-    // Years go to and fro, and none is lost or made.
+    // Concurrent transfers between two rows preserve the total.
     let mut tasks = Vec::new();
     for task in 0..4 {
         let db = db.clone();
@@ -67,8 +67,8 @@ pub(crate) async fn a_transaction_happens_at_once_or_not_at_all(db: Weir) {
     assert_eq!(sum, 100);
 }
 
-/// Jobs that several workers take: each job is done once, and nobody takes more than one of a kind at a time.
-pub(crate) async fn what_a_search_has_found_holds_when_it_is_written(db: Weir) {
+/// Concurrent workers claim each job exactly once, and a count-then-insert never exceeds its limit.
+pub(crate) async fn query_results_are_validated_at_commit(db: Weir) {
     let users = db.collection::<User>();
     let jobs: Vec<_> = (0..30).map(|job| user(&format!("job {job:02}"), 0)).collect();
     users.put_many(&jobs).await.unwrap();
@@ -98,7 +98,7 @@ pub(crate) async fn what_a_search_has_found_holds_when_it_is_written(db: Weir) {
     }
     assert_eq!(done, jobs.len());
 
-    // At most three rows of a city, whoever adds one: each looks how many there are.
+    // Each writer inserts only if it counts fewer than three rows, so the commit must detect phantoms.
     let mut adders = Vec::new();
     for adder in 0..8 {
         let db = db.clone();
@@ -124,7 +124,7 @@ pub(crate) async fn what_a_search_has_found_holds_when_it_is_written(db: Weir) {
     assert_eq!(users.find(|u| u.home_city.eq("Rome")).count().await, Ok(3));
 }
 
-pub(crate) async fn a_search_sees_what_its_transaction_has_written(db: Weir) {
+pub(crate) async fn queries_see_own_writes(db: Weir) {
     let users = db.collection::<User>();
     let rows: Vec<_> = (1..=9).map(|age| user(&format!("u{age}"), age)).collect();
     users.put_many(&rows).await.unwrap();
@@ -165,7 +165,7 @@ pub(crate) async fn a_search_sees_what_its_transaction_has_written(db: Weir) {
     assert_eq!(users.get("u7").await.unwrap().unwrap().age, 70);
 }
 
-pub(crate) async fn a_transaction_reads_and_writes_bytes_as_others_do(db: Weir) {
+pub(crate) async fn transaction_supports_kv_operations(db: Weir) {
     let kv = db.kv("sessions");
     let first = kv.put("a", "1").await.unwrap();
     let hour = Duration::from_secs(3_600);
@@ -183,7 +183,7 @@ pub(crate) async fn a_transaction_reads_and_writes_bytes_as_others_do(db: Weir) 
     let values = ["4", "", "1", "2"].map(|value| (!value.is_empty()).then(|| value.into()));
     assert_eq!(done.await.unwrap(), values);
     assert!(kv.row("d").await.unwrap().unwrap().expires.is_some());
-    // What was read holds when it is written.
+    // Reads are validated at commit, including reads of absent keys.
     let tx = db.begin();
     tx.kv("sessions").get_many(["a", "none"]).await.unwrap();
     tx.kv("sessions").put("b", "5").await.unwrap();
@@ -191,8 +191,8 @@ pub(crate) async fn a_transaction_reads_and_writes_bytes_as_others_do(db: Weir) 
     assert!(matches!(tx.commit().await, Err(Error::Exists { key, .. }) if key == "none"));
 }
 
-/// Without a closure that runs again, a conflict is the caller's.
-pub(crate) async fn a_transaction_can_be_ended_by_hand(db: Weir) {
+/// `begin` does not retry, so the caller sees conflicts.
+pub(crate) async fn explicit_commit_and_rollback(db: Weir) {
     let users = db.collection::<User>();
     users.put(&user("ana", 1)).await.unwrap();
     let tx = db.begin();
@@ -203,10 +203,10 @@ pub(crate) async fn a_transaction_can_be_ended_by_hand(db: Weir) {
     let tx = db.begin();
     assert_eq!(ids(tx.collection::<User>().find(|u| u.age.gt(1))).await, ["cy"]);
     tx.collection::<User>().put(&user("bo", 1)).await.unwrap();
-    // It has asked for nothing that this would be.
+    // This row does not match the query, so it does not conflict.
     users.put(&user("di", 0)).await.unwrap();
     tx.commit().await.unwrap();
-    // Who asks for the first one does not rest on those behind it, whatever he has written himself.
+    // `first()` does not conflict with writes to later rows, even if the transaction has buffered writes.
     let tx = db.begin();
     tx.collection::<User>().put(&user("az", 0)).await.unwrap();
     let first = tx.collection::<User>().all().order_by(|u| u.id).first().await.unwrap();
@@ -220,25 +220,25 @@ pub(crate) async fn a_transaction_can_be_ended_by_hand(db: Weir) {
     assert_eq!(ids(users.all()).await, ["ana", "bo", "cy", "di"]);
 
     #[derive(Debug, PartialEq)]
-    enum Refused {
+    enum AppError {
         TooYoung,
         Other(Error),
     }
-    impl From<Error> for Refused {
+    impl From<Error> for AppError {
         fn from(error: Error) -> Self {
-            Refused::Other(error)
+            AppError::Other(error)
         }
     }
     let refused: Result<(), _> = db
         .try_transaction(async |tx| match tx.collection::<User>().get("ana").await? {
-            Some(ana) if ana.age < 18 => Err(Refused::TooYoung),
+            Some(ana) if ana.age < 18 => Err(AppError::TooYoung),
             _ => Ok(()),
         })
         .await;
-    assert_eq!(refused, Err(Refused::TooYoung));
+    assert_eq!(refused, Err(AppError::TooYoung));
 }
 
-pub(crate) async fn a_transaction_knows_revisions_from_before(db: Weir) {
+pub(crate) async fn transaction_reports_revisions_from_before_its_writes(db: Weir) {
     let users = db.collection::<User>();
     let first = users.put(&user("ana", 1)).await.unwrap();
     users.put(&user("bo", 1)).await.unwrap();
@@ -246,7 +246,7 @@ pub(crate) async fn a_transaction_knows_revisions_from_before(db: Weir) {
         let users = tx.collection::<User>();
         assert_eq!(users.entry("ana").await?.unwrap().revision, first);
         users.replace(&user("ana", 2), first).await?;
-        // It rests on what was there, and shows what is written now.
+        // The entry has the original revision and the buffered value.
         let entry = users.entry("ana").await?.unwrap();
         assert_eq!((entry.revision, entry.row.age), (first, 2));
         assert_eq!(users.entry("cy").await?, None);

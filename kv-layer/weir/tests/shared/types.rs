@@ -1,4 +1,4 @@
-//! Types that look at their rows before they are written, and types that follow older ones.
+//! `before_write` hooks and schema versions.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ impl Member {
     }
 }
 
-pub(crate) async fn rows_are_tidied_or_refused_however_they_are_written(db: Weir) {
+pub(crate) async fn before_write_runs_on_every_write_path(db: Weir) {
     let member = |id: &str, email: &str| Member {
         id: id.into(),
         email: email.into(),
@@ -53,7 +53,7 @@ pub(crate) async fn rows_are_tidied_or_refused_however_they_are_written(db: Weir
     assert!(moved.to_string().contains("cannot change a row's key"), "{moved}");
     assert_eq!(members.all().await, Ok(vec![member("ana", "ana@xy")]));
 
-    // What others have written is tidied by a rewrite, which one row that is refused does not stop.
+    // `rewrite` applies the hook to other writers' rows, and continues after a rejected row.
     let others = [("bad", r#"{"email":""}"#), ("cy", r#"{"email":"CY@X"}"#)];
     db.kv("member").put_many(others).await.unwrap();
     assert!(matches!(members.rewrite().await, Err(Error::Decode { key, .. }) if key == "bad"));
@@ -77,7 +77,7 @@ struct ItemV2 {
     price: i64,
 }
 
-/// Its price is in cents.
+/// Version 3 stores the price in cents instead of euros.
 #[derive(Collection, Serialize, Deserialize, Debug, PartialEq)]
 #[collection("items", version = 3, from = ItemV2)]
 struct Item {
@@ -121,7 +121,7 @@ pub(crate) async fn older_rows_are_converted_when_read_and_upgraded_once(db: Wei
     let newer = db.collection::<ItemV2>().get(3).await.unwrap_err();
     assert!(newer.to_string().contains("a newer program"), "{newer}");
 
-    // Euros are never added to cents, nor taken for them.
+    // Aggregates and projections reject mixed versions, which would confuse euros with cents.
     let sum = items.all().sum::<u64, _>(|i| i.price).await.unwrap_err();
     let selected = items
         .all()
@@ -155,18 +155,18 @@ pub(crate) async fn older_rows_are_converted_when_read_and_upgraded_once(db: Wei
     assert_eq!(items.all().max(|i| i.price).await, Ok(Some(400)));
     assert_eq!(items.find(|i| i.price.eq(200)).select(|i| i.id).await, Ok(vec![2]));
 
-    // With no older row left, the index serves: a row that cannot be looked at, and that it does not name, is not met.
+    // With no older rows left, the index is used, so an undecodable row outside its range is never read.
     assert_eq!(items.indexes().await.unwrap(), ["_version", "price"]);
     bytes.put("7", r#"{"price":7,"_version":"?"}"#).await.unwrap();
     assert_eq!(items.update_where(|i| i.price.eq(101), |i| i.price += 1).await, Ok(1));
     let tx = db.begin();
     assert_eq!(tx.collection::<Item>().delete_where(|i| i.price.eq(102)).await, Ok(1));
-    // That there was none is part of what the transaction rests on.
+    // The transaction also depends on the absence of older rows.
     db.collection().put(&ItemV2 { id: 7, price: 7 }).await.unwrap();
     assert!(tx.commit().await.is_err());
     assert_eq!(items.delete_where(|i| i.price.eq(700)).await, Ok(1));
 
-    // A row that cannot be converted stays as it is, and keeps no other from its turn.
+    // A row that cannot be converted is left unchanged, and the others are still upgraded.
     bytes
         .put_many([("5", r#"{"euros":-1}"#), ("6", r#"{"euros":6}"#)])
         .await

@@ -1,10 +1,10 @@
-//! Changes as they are written.
+//! Watches.
 
 use weir::Weir;
 
 use super::{User, user};
 
-/// What a watcher is told, in short: a row that was written, one that was deleted.
+/// Returns the next `count` changes as short strings, such as `ana 31` or `ana gone`.
 pub(crate) async fn told(changes: &mut weir::Changes<User>, count: usize) -> Vec<String> {
     let mut told = Vec::new();
     for _ in 0..count {
@@ -18,7 +18,7 @@ pub(crate) async fn told(changes: &mut weir::Changes<User>, count: usize) -> Vec
     told
 }
 
-pub(crate) async fn a_watcher_is_told_of_every_change_and_goes_on_where_it_was(db: Weir) {
+pub(crate) async fn watch_delivers_every_change_and_resumes_from_cursor(db: Weir) {
     let users = db.collection::<User>();
     users.put(&user("ana", 1)).await.unwrap();
     let revision = users.put(&user("ana", 2)).await.unwrap();
@@ -30,7 +30,7 @@ pub(crate) async fn a_watcher_is_told_of_every_change_and_goes_on_where_it_was(d
     let (mut new, mut only) = (users.watch(), users.watch().key("ana").unwrap());
     new.begin().await.unwrap();
     only.begin().await.unwrap();
-    // It waits for what is not written yet.
+    // The watch blocks until the next write.
     let (told_now, _) = tokio::join!(told(&mut watch, 1), async {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         users.put(&user("di", 1)).await.unwrap()
@@ -45,7 +45,7 @@ pub(crate) async fn a_watcher_is_told_of_every_change_and_goes_on_where_it_was(d
     assert_eq!(told(&mut later, 2).await, ["cy gone", "ana 3"]);
     let mut behind = users.watch().from(revision);
     assert_eq!(told(&mut behind, 3).await, ["bo 1", "bo gone", "cy 1"]);
-    // Deletions may have left the log since.
+    // An old cursor restarts the watch, because compaction may have removed tombstones since.
     let old = cursor.rsplit_once('-').unwrap().0.to_owned() + "-1000";
     let mut old = users.watch().from(old.parse::<weir::WatchCursor>().unwrap());
     assert_eq!(told(&mut old, 2).await, ["restart", "di 1"]);
@@ -54,14 +54,14 @@ pub(crate) async fn a_watcher_is_told_of_every_change_and_goes_on_where_it_was(d
         .await
         .unwrap();
     while told(&mut new, 1).await != ["ed ended"] {}
-    // Who listens hears each change once, however soon deletions leave the log.
+    // An active watcher gets each change once, however short the tombstone retention is.
     db.alter("users", &[("delete.retention.ms", "0")]).await.unwrap();
     users.put(&user("fay", 1)).await.unwrap();
     users.delete("fay").await.unwrap();
     assert_eq!(told(&mut new, 2).await, ["fay 1", "fay gone"]);
 }
 
-pub(crate) async fn a_row_that_leaves_a_query_is_told_as_deleted(db: Weir) {
+pub(crate) async fn row_that_stops_matching_is_reported_as_deleted(db: Weir) {
     let users = db.collection::<User>();
     users.put_many([&user("ana", 31), &user("bo", 2)]).await.unwrap();
     let adults = || users.watch().find(|u| u.age.gte(18)).find(|u| u.id.ne("a&b"));
@@ -74,13 +74,13 @@ pub(crate) async fn a_row_that_leaves_a_query_is_told_as_deleted(db: Weir) {
     users.delete("cy").await.unwrap();
     users.delete("bo").await.unwrap();
     assert_eq!(told(&mut watch, 3).await, ["bo 18", "ana gone", "bo gone"]);
-    // Of who goes on it is not known what he has.
+    // A resumed watcher's rows are unknown, so every non-matching write is reported as a deletion.
     let later = told(&mut adults().from(cursor), 7).await;
     let expected = [
         "bo gone", "cy gone", "a&b gone", "bo 18", "ana gone", "cy gone", "bo gone",
     ];
     assert_eq!(later, expected);
-    // A condition that no address holds.
+    // This condition is too long for a URL.
     let many = users.watch().find(|u| u.age.one_of(4..20_000));
     assert_eq!(told(&mut many.with_current().key("ana").unwrap(), 1).await, ["ana 4"]);
     let mut wrong = users.watch().find(|u| u.address.country.eq(super::Country::default()));

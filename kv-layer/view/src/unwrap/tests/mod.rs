@@ -61,7 +61,7 @@ fn keys_are_flattened() {
 }
 
 #[test]
-fn composite_keys_are_those_of_tables() {
+fn composite_keys_use_table_key_encoding() {
     let format: KeyFormat = "string/int".parse().unwrap();
     let flat = key(r#"{"shop":"a/b%2F","id":-7}"#).unwrap();
     assert_eq!(flat, "a%2Fb%252F/-7");
@@ -69,7 +69,7 @@ fn composite_keys_are_those_of_tables() {
 }
 
 #[test]
-fn rows_keep_their_order_and_digits() {
+fn rows_preserve_field_order_and_number_text() {
     let plain = r#"{"z":1.10,"big":123456789012345678901234567890,"a":{"y":"\u00e9"},"schema":{},"payload":1}"#;
     assert_eq!(row(Unwrap::Connect, plain).unwrap(), plain);
     let event = format!(r#"{{"before":null,"after":{plain},"op":"c"}}"#);

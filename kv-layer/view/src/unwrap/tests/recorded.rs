@@ -15,7 +15,7 @@ fn recorded(name: &str) -> (&'static str, &'static str) {
 fn postgresql_types_are_decoded() {
     let (record_key, value) = recorded("types");
     assert_eq!(key(record_key).unwrap(), "9007199254740993");
-    // Debezium takes the scale of `numeric(5, -2)` for 2046.
+    // Debezium reports the scale of `numeric(5, -2)` as 2046.
     let hundreds = format!("12300.{}", "0".repeat(2046));
     let expected = [
         r#"{"id":9007199254740993,"price":-12345678901234567890.0123456789,"free":0.000000000000000000000000000001234,"#,
@@ -30,7 +30,7 @@ fn postgresql_types_are_decoded() {
 }
 
 #[test]
-fn infinite_times_are_named() {
+fn infinite_times_decode_as_infinity() {
     for name in ["infinity", "-infinity"] {
         let row: Value = serde_json::from_str(&row(Unwrap::Debezium, recorded(name).1).unwrap()).unwrap();
         for column in ["d", "ts", "ts3", "tz"] {
@@ -44,7 +44,7 @@ fn every_form_of_the_placeholder_is_filled() {
     let columns = ["t", "b", "j", "x", "h", "ta", "ia", "la", "ua", "ja", "ba", "da"];
     let old = Value::from_iter(columns.map(|column| (column, "kept"))).to_string();
     let with_schema = recorded("toast").1;
-    let without_schema = Envelope::open(with_schema.as_bytes()).unwrap().payload;
+    let without_schema = Envelope::parse(with_schema.as_bytes()).unwrap().payload;
     for value in [with_schema, without_schema] {
         let Ok(Event::Row {
             json,
@@ -62,7 +62,7 @@ fn every_form_of_the_placeholder_is_filled() {
 }
 
 #[test]
-fn other_events_are_recognized() {
+fn decodes_composite_key_delete_truncate_and_message() {
     let event = |name| Unwrap::Debezium.value(recorded(name).1.as_bytes()).unwrap();
     assert_eq!(key(recorded("composite").0).unwrap(), "a%2Fb/2026-05-01/7.50");
     assert_eq!(

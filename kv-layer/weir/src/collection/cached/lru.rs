@@ -6,96 +6,101 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::Bytes;
 use model::KvRow;
 
-/// A row is read anew after this time: so old can it be while a broken connection has not been noticed.
+/// Entries expire after this time, which bounds staleness while a broken connection goes unnoticed.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
-/// Rows by their keys. A key gets its place before its row is read, and a change takes the place away: so a row that was changed
-/// while it was on its way is not kept.
+/// A slot is reserved before its row is fetched, and invalidation removes the slot. A row that changes during the fetch
+/// is therefore not cached.
 #[derive(Debug, Default)]
 pub(super) struct Lru {
-    most: usize,
-    /// Nothing is kept unless changes are told.
+    capacity: usize,
+    /// Nothing is cached unless a watch is delivering invalidations.
     is_watched: bool,
-    places: HashMap<Bytes, Slot>,
-    /// The keys by when they were used last.
-    used: BTreeMap<u64, Bytes>,
+    slots: HashMap<Bytes, Slot>,
+    /// The keys, least recently used first.
+    by_last_use: BTreeMap<u64, Bytes>,
     clock: u64,
     pub(super) hits: u64,
 }
 
 #[derive(Debug)]
 struct Slot {
-    ticket: u64,
-    used: u64,
-    since: Instant,
-    /// The value, or that there is no row, once it has come.
+    token: u64,
+    last_use: u64,
+    created: Instant,
+    /// `None` while the fetch is in flight, and `Some(None)` if the row does not exist.
     value: Option<Option<Bytes>>,
     expires: Option<SystemTime>,
 }
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Lookup {
-    /// The value, or that there is no such row.
-    Known(Option<Bytes>),
-    /// It is to be read, and handed in with this ticket.
-    Wanted(u64),
+    /// The value, or `None` if the row does not exist.
+    Hit(Option<Bytes>),
+    /// The caller must fetch the row, and pass it to [`Lru::fill`] with this token.
+    Miss(u64),
 }
 
 impl Lru {
-    pub(super) fn new(most: usize) -> Self {
-        Lru { most, ..Lru::default() }
+    pub(super) fn new(capacity: usize) -> Self {
+        Lru {
+            capacity,
+            ..Lru::default()
+        }
     }
 
-    pub(super) fn look(&mut self, key: &[u8], now: Instant, time: SystemTime) -> Lookup {
+    pub(super) fn lookup(&mut self, key: &[u8], now: Instant, time: SystemTime) -> Lookup {
         self.clock += 1;
-        let is_good = |place: &&mut Slot| now < place.since + MAX_AGE && place.expires.is_none_or(|end| time < end);
-        if let Some(place) = self.places.get_mut(key).filter(is_good) {
-            let key = self.used.remove(&std::mem::replace(&mut place.used, self.clock));
-            self.used.extend(key.map(|key| (self.clock, key)));
-            self.hits += u64::from(place.value.is_some());
-            return place.value.clone().map_or(Lookup::Wanted(place.ticket), Lookup::Known);
+        let is_fresh = |slot: &&mut Slot| now < slot.created + MAX_AGE && slot.expires.is_none_or(|end| time < end);
+        if let Some(slot) = self.slots.get_mut(key).filter(is_fresh) {
+            let key = self
+                .by_last_use
+                .remove(&std::mem::replace(&mut slot.last_use, self.clock));
+            self.by_last_use.extend(key.map(|key| (self.clock, key)));
+            self.hits += u64::from(slot.value.is_some());
+            return slot.value.clone().map_or(Lookup::Miss(slot.token), Lookup::Hit);
         }
-        self.forget(key);
+        self.invalidate(key);
         if self.is_watched {
-            let place = Slot {
-                ticket: self.clock,
-                used: self.clock,
-                since: now,
+            let slot = Slot {
+                token: self.clock,
+                last_use: self.clock,
+                created: now,
                 value: None,
                 expires: None,
             };
             let key = Bytes::copy_from_slice(key);
-            self.used.insert(self.clock, key.clone());
-            self.places.insert(key, place);
+            self.by_last_use.insert(self.clock, key.clone());
+            self.slots.insert(key, slot);
         }
-        if self.places.len() > self.most
-            && let Some((_, oldest)) = self.used.pop_first()
+        if self.slots.len() > self.capacity
+            && let Some((_, oldest)) = self.by_last_use.pop_first()
         {
-            self.places.remove(&oldest);
+            self.slots.remove(&oldest);
         }
-        Lookup::Wanted(self.clock)
+        Lookup::Miss(self.clock)
     }
 
-    /// Takes a row that was read after its ticket was given.
-    pub(super) fn hand_in(&mut self, key: &[u8], ticket: u64, row: Option<&KvRow>) {
-        let is_awaited = |place: &&mut Slot| place.ticket == ticket && place.value.is_none();
-        if let Some(place) = self.places.get_mut(key).filter(is_awaited) {
-            // A copy, which keeps nothing else in memory that was read with it.
-            place.value = Some(row.map(|row| Bytes::copy_from_slice(&row.value)));
-            place.expires = row.and_then(|row| row.expires);
-        }
-    }
-
-    pub(super) fn forget(&mut self, key: &[u8]) {
-        if let Some(place) = self.places.remove(key) {
-            self.used.remove(&place.used);
+    /// Caches a row that was fetched after `token` was issued, unless its slot has been invalidated since.
+    pub(super) fn fill(&mut self, key: &[u8], token: u64, row: Option<&KvRow>) {
+        let is_awaited = |slot: &&mut Slot| slot.token == token && slot.value.is_none();
+        if let Some(slot) = self.slots.get_mut(key).filter(is_awaited) {
+            // Copy the value, so that it does not pin the whole read buffer.
+            slot.value = Some(row.map(|row| Bytes::copy_from_slice(&row.value)));
+            slot.expires = row.and_then(|row| row.expires);
         }
     }
 
-    /// Forgets all, and notes whether changes are told from now on.
-    pub(super) fn begin_anew(&mut self, is_watched: bool) {
-        self.places.clear();
-        self.used.clear();
+    pub(super) fn invalidate(&mut self, key: &[u8]) {
+        if let Some(slot) = self.slots.remove(key) {
+            self.by_last_use.remove(&slot.last_use);
+        }
+    }
+
+    /// Clears the cache, and records whether a watch is now running.
+    pub(super) fn reset(&mut self, is_watched: bool) {
+        self.slots.clear();
+        self.by_last_use.clear();
         self.is_watched = is_watched;
     }
 }
@@ -104,46 +109,46 @@ impl Lru {
 mod tests {
     use super::*;
 
-    fn watched(most: usize) -> Lru {
-        let mut kept = Lru::new(most);
-        kept.begin_anew(true);
-        kept
+    fn watched(capacity: usize) -> Lru {
+        let mut cache = Lru::new(capacity);
+        cache.reset(true);
+        cache
     }
 
-    /// Whether it was there. It is afterwards, as no row.
-    fn get(kept: &mut Lru, key: &str, now: Instant) -> bool {
-        let Lookup::Wanted(ticket) = kept.look(key.as_bytes(), now, SystemTime::UNIX_EPOCH) else {
+    /// Returns whether the lookup was a hit. A miss caches the row as absent.
+    fn get(cache: &mut Lru, key: &str, now: Instant) -> bool {
+        let Lookup::Miss(token) = cache.lookup(key.as_bytes(), now, SystemTime::UNIX_EPOCH) else {
             return true;
         };
-        kept.hand_in(key.as_bytes(), ticket, None);
+        cache.fill(key.as_bytes(), token, None);
         false
     }
 
     #[test]
-    fn the_rows_that_were_used_last_stay_for_a_while() {
-        let (mut kept, now) = (watched(2), Instant::now());
-        let found = ["a", "b", "a", "c", "a", "b"].map(|key| get(&mut kept, key, now));
+    fn evicts_least_recently_used_and_expires_old_entries() {
+        let (mut cache, now) = (watched(2), Instant::now());
+        let found = ["a", "b", "a", "c", "a", "b"].map(|key| get(&mut cache, key, now));
         assert_eq!(found, [false, false, true, false, true, false]);
-        assert_eq!((kept.places.len(), kept.used.len(), kept.hits), (2, 2, 2));
-        assert!(!get(&mut kept, "a", now + MAX_AGE));
+        assert_eq!((cache.slots.len(), cache.by_last_use.len(), cache.hits), (2, 2, 2));
+        assert!(!get(&mut cache, "a", now + MAX_AGE));
     }
 
     #[test]
-    fn a_row_that_was_changed_on_its_way_is_not_kept() {
-        let (mut kept, now) = (watched(2), Instant::now());
-        let Lookup::Wanted(early) = kept.look(b"a", now, SystemTime::UNIX_EPOCH) else {
+    fn row_invalidated_during_fetch_is_not_cached() {
+        let (mut cache, now) = (watched(2), Instant::now());
+        let Lookup::Miss(early) = cache.lookup(b"a", now, SystemTime::UNIX_EPOCH) else {
             panic!("nothing is known yet");
         };
-        kept.forget(b"a");
-        kept.look(b"a", now, SystemTime::UNIX_EPOCH);
-        kept.hand_in(b"a", early, None);
-        assert!(!get(&mut kept, "a", now));
+        cache.invalidate(b"a");
+        cache.lookup(b"a", now, SystemTime::UNIX_EPOCH);
+        cache.fill(b"a", early, None);
+        assert!(!get(&mut cache, "a", now));
     }
 
     #[test]
-    fn nothing_is_kept_without_a_watcher_or_room() {
-        for mut kept in [Lru::new(2), watched(0)] {
-            assert_eq!([(); 2].map(|()| get(&mut kept, "a", Instant::now())), [false; 2]);
+    fn caches_nothing_without_watcher_or_capacity() {
+        for mut cache in [Lru::new(2), watched(0)] {
+            assert_eq!([(); 2].map(|()| get(&mut cache, "a", Instant::now())), [false; 2]);
         }
     }
 }

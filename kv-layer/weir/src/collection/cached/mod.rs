@@ -1,4 +1,4 @@
-//! A copy of the rows that are read most, in this process. A watcher takes out those that change.
+//! An in-process row cache, invalidated by a watch on the table.
 
 mod lru;
 
@@ -12,8 +12,8 @@ use crate::KvChanges;
 use crate::background::{Background, lock};
 use lru::{Lookup, Lru};
 
-/// A watcher that has failed is begun anew after this time at the earliest.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Minimum time between starts of the watcher, if it fails.
+const RESTART_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A collection with an in-process LRU cache of rows. Create it once with [`Collection::cached`]; clones share the cache.
 ///
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Cached<T> {
     rows: Collection<T>,
-    kept: Arc<Mutex<Lru>>,
+    cache: Arc<Mutex<Lru>>,
     watcher: Arc<Mutex<Option<(Instant, Background)>>>,
 }
 
@@ -30,7 +30,7 @@ impl<T> Clone for Cached<T> {
     fn clone(&self) -> Self {
         Cached {
             rows: self.rows.clone(),
-            kept: self.kept.clone(),
+            cache: self.cache.clone(),
             watcher: self.watcher.clone(),
         }
     }
@@ -41,7 +41,7 @@ impl<T: Row> Collection<T> {
     pub fn cached(&self, rows: usize) -> Cached<T> {
         Cached {
             rows: self.clone(),
-            kept: Arc::new(Mutex::new(Lru::new(rows))),
+            cache: Arc::new(Mutex::new(Lru::new(rows))),
             watcher: Arc::default(),
         }
     }
@@ -64,7 +64,7 @@ impl<T: Row> Cached<T> {
     pub async fn put(&self, row: &T) -> Result<Revision> {
         let key = row.key().text()?;
         let written = self.rows.put(row).await;
-        lock(&self.kept).forget(&key);
+        lock(&self.cache).invalidate(&key);
         written
     }
 
@@ -78,74 +78,76 @@ impl<T: Row> Cached<T> {
         let changed = self
             .rows
             .kv
-            .update(&key, |value| stored::changed(&key, value, &mut change));
+            .update(&key, |value| stored::modify(&key, value, &mut change));
         let changed = changed.await;
-        lock(&self.kept).forget(&key);
-        stored::read(&key, &changed?.value)
+        lock(&self.cache).invalidate(&key);
+        stored::decode(&key, &changed?.value)
     }
 
     /// Like [`Collection::delete`], and invalidates the cached row.
     pub async fn delete(&self, key: T::Key<'_>) -> Result<bool> {
         let key = key_text::<T>(key)?;
         let deleted = self.rows.kv.delete(&key).await;
-        lock(&self.kept).forget(&key);
+        lock(&self.cache).invalidate(&key);
         deleted
     }
 
     /// Invalidates a cached row. Call it after a write that bypassed the cache, such as a transaction.
     pub fn forget(&self, key: T::Key<'_>) -> Result<()> {
-        lock(&self.kept).forget(&key_text::<T>(key)?);
+        lock(&self.cache).invalidate(&key_text::<T>(key)?);
         Ok(())
     }
 
     /// Returns the number of cache hits.
     pub fn hits(&self) -> u64 {
-        lock(&self.kept).hits
+        lock(&self.cache).hits
     }
 
     async fn read(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Option<T>>> {
         let (now, time) = (Instant::now(), SystemTime::now());
-        let (mut values, mut wanted) = (vec![None; keys.len()], Vec::new());
-        for (place, key) in keys.iter().enumerate() {
-            match lock(&self.kept).look(key, now, time) {
-                Lookup::Known(value) => values[place] = value,
-                Lookup::Wanted(ticket) => wanted.push((place, ticket)),
+        let (mut values, mut misses) = (vec![None; keys.len()], Vec::new());
+        for (index, key) in keys.iter().enumerate() {
+            match lock(&self.cache).lookup(key, now, time) {
+                Lookup::Hit(value) => values[index] = value,
+                Lookup::Miss(token) => misses.push((index, token)),
             }
         }
-        if !wanted.is_empty() {
-            self.keep_watching();
-            let missing: Vec<_> = wanted.iter().map(|(place, _)| keys[*place].clone()).collect();
+        if !misses.is_empty() {
+            self.ensure_watcher();
+            let missing: Vec<_> = misses.iter().map(|(index, _)| keys[*index].clone()).collect();
             let rows = self.rows.kv.table().get_many(missing).await?;
-            for ((place, ticket), row) in wanted.into_iter().zip(rows) {
-                lock(&self.kept).hand_in(&keys[place], ticket, row.as_ref());
-                values[place] = row.map(|row| row.value);
+            for ((index, token), row) in misses.into_iter().zip(rows) {
+                lock(&self.cache).fill(&keys[index], token, row.as_ref());
+                values[index] = row.map(|row| row.value);
             }
         }
-        stored::read_each(&keys, values)
+        stored::decode_each(&keys, values)
     }
 
-    /// Without a watcher all reads go to the table, which tells what is wrong.
-    fn keep_watching(&self) {
+    /// Starts or restarts the watcher. Errors are ignored: without a watcher, reads bypass the cache and report any
+    /// failure themselves.
+    fn ensure_watcher(&self) {
         let mut watcher = lock(&self.watcher);
-        let is_over = |(begun, work): &(Instant, Background)| work.has_ended() && begun.elapsed() >= PAUSE;
-        if watcher.as_ref().is_none_or(is_over) {
-            let work = Background::start("weir-cache", watch(self.rows.kv.watch(), self.kept.clone()));
+        let should_restart =
+            |(started, work): &(Instant, Background)| work.is_finished() && started.elapsed() >= RESTART_BACKOFF;
+        if watcher.as_ref().is_none_or(should_restart) {
+            let work = Background::start("weir-cache", watch(self.rows.kv.watch(), self.cache.clone()));
             *watcher = work.ok().map(|work| (Instant::now(), work));
         }
     }
 }
 
-async fn watch(mut changes: KvChanges, kept: Arc<Mutex<Lru>>) {
+async fn watch(mut changes: KvChanges, cache: Arc<Mutex<Lru>>) {
     if changes.begin().await.is_err() {
         return;
     }
-    lock(&kept).begin_anew(true);
+    lock(&cache).reset(true);
     while let Some(Ok(change)) = changes.next().await {
         match change {
-            Change::Put(row) => lock(&kept).forget(&row.key),
-            Change::Delete { key, .. } => lock(&kept).forget(&key),
-            Change::Restart => lock(&kept).begin_anew(true),
+            Change::Put(row) => lock(&cache).invalidate(&row.key),
+            Change::Delete { key, .. } => lock(&cache).invalidate(&key),
+            Change::Restart => lock(&cache).reset(true),
         }
     }
-    lock(&kept).begin_anew(false);
+    lock(&cache).reset(false);
 }
