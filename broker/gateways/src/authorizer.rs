@@ -1,6 +1,7 @@
-//! Table permissions, which are those of a Kafka client on the table's topic.
+//! Table authorization. A caller needs the same ACLs as a Kafka client would on the table's topic.
 //!
-//! Invariant: the node that the client is connected to decides. A forwarded request arrives as a node's and is not checked again.
+//! Invariant: the node that the client is connected to authorizes the request. A forwarded request has a node identity
+//! and is not checked again.
 
 use std::sync::Arc;
 
@@ -10,37 +11,37 @@ use weir_network::authentication::Caller;
 use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType};
 use weir_network::broker_context::BrokerContext;
 
-/// What a request needs on a table.
+/// A permission that a request requires on a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Permission {
-    /// To know whether it exists.
+    /// Check whether the table exists.
     Describe,
-    /// To see rows, or anything that depends on what they have.
+    /// Read rows, or any result that depends on their contents.
     Read,
-    /// To write and delete rows.
+    /// Write and delete rows.
     Write,
-    /// To make it, if it does not exist.
-    Create,
-    /// To make it, also if somebody else has done so meanwhile.
-    Make,
-    /// To change its settings or indexes.
+    /// Create the table. Always granted if the table exists.
+    CreateIfMissing,
+    /// Create the table. Checked even if another client has created it in the meantime.
+    CreateStrict,
+    /// Alter the table's settings or indexes.
     Configure,
-    /// To delete all its rows at once.
+    /// Delete all rows at once.
     Delete,
 }
 
-/// What a write needs that does not depend on the row.
-pub(super) const TO_PUT: &[Permission] = &[Permission::Write, Permission::Create];
-/// What any other needs.
-pub(super) const TO_CHANGE: &[Permission] = &[Permission::Read, Permission::Write, Permission::Create];
+/// Required for a write that does not depend on the existing row.
+pub(super) const BLIND_WRITE: &[Permission] = &[Permission::Write, Permission::CreateIfMissing];
+/// Required for a write that reads the existing row.
+pub(super) const READ_WRITE: &[Permission] = &[Permission::Read, Permission::Write, Permission::CreateIfMissing];
 
-/// What the audit log calls the making of a table.
+/// The audit log action for table creation.
 pub(super) const CREATE_TABLE: &str = "CreateTable";
-/// What a client is told that makes tables too fast.
+/// Error message for a client that creates tables too fast.
 pub(super) const MUTATION_QUOTA_EXCEEDED: &str =
     "topic creation exceeds the quota controller_mutation_rate: try again later";
 
-/// No rule allows it.
+/// No ACL allows the operation.
 #[derive(Debug, thiserror::Error)]
 #[error("{principal} is not allowed to {operation} {resource}: `weir acl check` shows which ACL applies")]
 pub struct Denied {
@@ -57,7 +58,7 @@ pub struct TableAuthorizer {
 }
 
 impl TableAuthorizer {
-    /// Those of Kafka's clients.
+    /// Creates an authorizer that shares the ACLs and audit log of the Kafka API.
     pub fn new(context: &impl BrokerContext) -> Self {
         TableAuthorizer {
             access: context.access().clone(),
@@ -66,57 +67,64 @@ impl TableAuthorizer {
         }
     }
 
-    /// Whether anything may be refused to somebody.
-    pub(super) fn restricts(&self, caller: &Caller) -> bool {
+    /// Whether ACLs apply to `caller`.
+    pub(super) fn acls_apply_to(&self, caller: &Caller) -> bool {
         self.access.is_on() && !caller.info().identity().is_node()
     }
 
     /// See [`Access::is_stale_for`].
-    pub(super) fn are_stale_for(&self, caller: &Caller) -> bool {
+    pub(super) fn is_stale_for(&self, caller: &Caller) -> bool {
         self.access.is_stale_for(caller.info())
     }
 
-    /// Whether somebody may describe the cluster; `audits`: a refusal is noted.
-    pub fn of_cluster(&self, caller: &Caller, audits: bool) -> Result<(), Denied> {
-        match self.decide(caller, Operation::Describe, (ResourceType::Cluster, CLUSTER), audits) {
+    /// Checks that `caller` may describe the cluster. If `audit` is set, a denial goes to the audit log.
+    pub fn of_cluster(&self, caller: &Caller, audit: bool) -> Result<(), Denied> {
+        match self.is_allowed(caller, Operation::Describe, (ResourceType::Cluster, CLUSTER), audit) {
             true => Ok(()),
             false => Err(denied(caller, "describe", "the cluster".to_owned())),
         }
     }
 
-    /// Whether somebody may do something with a table; `audits`: a refusal is noted.
-    pub(super) fn of_table(&self, caller: &Caller, need: Permission, topic: &str, audits: bool) -> Result<(), Denied> {
-        let makes_any = || self.decide(caller, Operation::Create, (ResourceType::Cluster, CLUSTER), false);
-        let (operation, word) = match need {
+    /// Checks that `caller` has `permission` on a table. If `audit` is set, a denial goes to the audit log.
+    pub(super) fn check_table(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        topic: &str,
+        audit: bool,
+    ) -> Result<(), Denied> {
+        let may_create_any = || self.is_allowed(caller, Operation::Create, (ResourceType::Cluster, CLUSTER), false);
+        let (operation, verb) = match permission {
             Permission::Describe => (Operation::Describe, "describe"),
             Permission::Read => (Operation::Read, "read"),
             Permission::Write => (Operation::Write, "write"),
-            Permission::Create if self.exists(topic) => return Ok(()),
-            Permission::Create | Permission::Make if makes_any() => return Ok(()),
-            Permission::Create | Permission::Make => (Operation::Create, "create"),
+            Permission::CreateIfMissing if self.topic_exists(topic) => return Ok(()),
+            Permission::CreateIfMissing | Permission::CreateStrict if may_create_any() => return Ok(()),
+            Permission::CreateIfMissing | Permission::CreateStrict => (Operation::Create, "create"),
             Permission::Configure => (Operation::AlterConfigs, "alter the settings or indexes of"),
             Permission::Delete => (Operation::Delete, "delete"),
         };
-        match self.decide(caller, operation, (ResourceType::Topic, topic), audits) {
+        match self.is_allowed(caller, operation, (ResourceType::Topic, topic), audit) {
             true => Ok(()),
-            false => Err(denied(caller, word, format!("the topic '{topic}'"))),
+            false => Err(denied(caller, verb, format!("the topic '{topic}'"))),
         }
     }
 
-    /// Whether somebody may watch in a group: what a consumer needs to be in it. A refusal is noted.
-    pub(super) fn of_group(&self, caller: &Caller, group: &str) -> Result<(), Denied> {
-        match self.decide(caller, Operation::Read, (ResourceType::Group, group), true) {
+    /// Checks that `caller` may watch as a member of `group`, which takes the same ACL as for a consumer. Audits a
+    /// denial.
+    pub(super) fn check_group(&self, caller: &Caller, group: &str) -> Result<(), Denied> {
+        match self.is_allowed(caller, Operation::Read, (ResourceType::Group, group), true) {
             true => Ok(()),
             false => Err(denied(caller, "read", format!("the group '{group}'"))),
         }
     }
 
-    /// Whether what somebody does with tables beyond their rows is noted.
+    /// Whether the caller's administrative table operations go to the audit log.
     pub(super) fn is_audited(&self, caller: &Caller) -> bool {
         self.audit.target().is_some() && !caller.info().identity().is_node()
     }
 
-    /// Notes that in the audit log.
+    /// Records an administrative table operation in the audit log.
     pub(super) fn audit_event(
         &self,
         caller: &Caller,
@@ -137,12 +145,18 @@ impl TableAuthorizer {
         }
     }
 
-    pub(super) fn exists(&self, topic: &str) -> bool {
+    pub(super) fn topic_exists(&self, topic: &str) -> bool {
         self.node.image().topic(topic).is_some()
     }
 
-    fn decide(&self, caller: &Caller, operation: Operation, (kind, name): (ResourceType, &str), audits: bool) -> bool {
-        match audits {
+    fn is_allowed(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        (kind, name): (ResourceType, &str),
+        audit: bool,
+    ) -> bool {
+        match audit {
             true => self.access.allows(caller.info(), operation, kind, name),
             false => self.access.may(caller.info(), operation, kind, name),
         }

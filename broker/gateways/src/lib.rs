@@ -19,5 +19,5 @@ pub mod sql;
 
 pub use authorizer::TableAuthorizer;
 
-// Released names.
+// Alias kept for API compatibility.
 pub use TableAuthorizer as Rights;

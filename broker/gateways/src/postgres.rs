@@ -1,6 +1,6 @@
-//! PostgreSQL's protocol, up to the end of the login. From there on it is [`Sql`]'s.
+//! The PostgreSQL startup and authentication handshake. [`Sql`] handles the rest of the connection.
 //!
-//! Where the listener has TLS, the entrance has agreed to it before the connection comes here.
+//! On a TLS listener, the network layer has already negotiated TLS.
 
 use std::future::poll_fn;
 use std::io;
@@ -19,10 +19,10 @@ use super::sql::Sql;
 
 const LOG_TARGET: &str = "broker::doors::postgres";
 
-/// A client asks for each of two ways to encrypt at most, and then begins.
-const MAX_OPENINGS: usize = 3;
-/// What asks for the password as it is: the users are Kafka's, whose passwords are not kept in PostgreSQL's forms.
-const PASSWORD: [u8; 4] = [0, 0, 0, 3];
+/// At most one SSLRequest and one GSSENCRequest precede the StartupMessage.
+const MAX_STARTUP_MESSAGES: usize = 3;
+/// Requests a cleartext password, because Kafka's credentials are not stored in PostgreSQL's hash formats.
+const AUTH_CLEARTEXT_PASSWORD: [u8; 4] = [0, 0, 0, 3];
 
 /// The PostgreSQL gateway.
 pub struct Postgres(pub Arc<Sql>);
@@ -31,8 +31,8 @@ impl ProtocolHandler for Postgres {
     fn serve(&self, mut stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let (sql, order) = (self.0.clone(), control.clone());
         let served = async move {
-            match timeout(stream.limits.frame_timeout, let_in(&sql, &mut stream)).await {
-                Ok(Ok(Some((visitor, settings)))) => sql.converse(stream, visitor, &settings, control).await,
+            match timeout(stream.limits.frame_timeout, handshake(&sql, &mut stream)).await {
+                Ok(Ok(Some((caller, settings)))) => sql.serve_postgres(stream, caller, &settings, control).await,
                 Ok(Ok(None)) => _ = stream.shutdown().await,
                 Ok(Err(error)) => {
                     tracing::debug!(target: LOG_TARGET, %error, "PostgreSQL connection ended")
@@ -42,7 +42,7 @@ impl ProtocolHandler for Postgres {
                 }
             }
         };
-        // Queries only read: nothing is lost where one is cut off.
+        // Queries are read-only, so they are safe to abort.
         let stop = poll_fn(move |cx| match order.order(cx) {
             Order::GoOn => Poll::Pending,
             Order::Drain | Order::Abort => Poll::Ready(()),
@@ -56,10 +56,10 @@ impl ProtocolHandler for Postgres {
     }
 }
 
-/// Who the client is, and its settings; nothing where it has what it came for, or is refused.
-async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Caller, Vec<(String, String)>)>> {
-    for _ in 0..MAX_OPENINGS {
-        let (minor, settings) = match Opening::of(&sized(stream).await?) {
+/// Returns the authenticated caller and its startup parameters, or `None` after a cancel request or a rejection.
+async fn handshake(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Caller, Vec<(String, String)>)>> {
+    for _ in 0..MAX_STARTUP_MESSAGES {
+        let (minor, settings) = match Opening::of(&read_length_prefixed(stream).await?) {
             Some(Opening::Start { minor, settings }) => (minor, settings),
             Some(Opening::Tls | Opening::Gss) => {
                 stream.write_all(b"N").await?;
@@ -82,21 +82,21 @@ async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Caller
             .iter()
             .find(|(name, _)| name == "user")
             .map(|(_, user)| user.clone());
-        let visitor = match stream.guest.as_it_comes() {
-            Some(visitor) => Some(visitor),
+        let caller = match stream.guest.as_it_comes() {
+            Some(caller) => Some(caller),
             None => log_in(stream, user.unwrap_or_default()).await?,
         };
-        if visitor.is_none() {
-            refuse(
+        if caller.is_none() {
+            send_fatal(
                 stream,
                 "28P01",
                 "password authentication failed: wrong user name or password",
             )
             .await?;
         }
-        return Ok(visitor.map(|visitor| (visitor, settings)));
+        return Ok(caller.map(|caller| (caller, settings)));
     }
-    refuse(
+    send_fatal(
         stream,
         "08P01",
         "invalid startup message: expected version 3 of the PostgreSQL protocol",
@@ -106,20 +106,19 @@ async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Caller
 }
 
 async fn log_in(stream: &mut HandedOver, user: String) -> io::Result<Option<Caller>> {
-    send(stream, &postgres::message(b'R', &PASSWORD)).await?;
+    send(stream, &postgres::message(b'R', &AUTH_CLEARTEXT_PASSWORD)).await?;
     if stream.read_u8().await? != b'p' {
         return Ok(None);
     }
-    let message = sized(stream).await?;
+    let message = read_length_prefixed(stream).await?;
     let Some(Ok(password)) = message[4..].strip_suffix(&[0]).map(str::from_utf8) else {
         return Ok(None);
     };
-    let (guest, credential) = (stream.guest.clone(), Credential::Password(user, password.to_owned()));
-    Ok(guest.log_in(credential).await)
+    let (connection, credential) = (stream.guest.clone(), Credential::Password(user, password.to_owned()));
+    Ok(connection.log_in(credential).await)
 }
 
-/// Reads what begins with its own length.
-async fn sized(stream: &mut HandedOver) -> io::Result<Vec<u8>> {
+async fn read_length_prefixed(stream: &mut HandedOver) -> io::Result<Vec<u8>> {
     let length = stream.read_u32().await?;
     if !(4..=postgres::MAX_BYTES).contains(&(length as usize)) {
         return Err(io::Error::other(format!(
@@ -132,8 +131,8 @@ async fn sized(stream: &mut HandedOver) -> io::Result<Vec<u8>> {
     Ok(message)
 }
 
-/// Tells a client why its connection ends, with this SQLSTATE.
-pub(super) async fn refuse(stream: &mut HandedOver, code: &str, reason: &str) -> io::Result<()> {
+/// Sends a FATAL error with the SQLSTATE `code`.
+pub(super) async fn send_fatal(stream: &mut HandedOver, code: &str, reason: &str) -> io::Result<()> {
     send(stream, &postgres::fatal(code, reason)).await
 }
 

@@ -1,4 +1,4 @@
-//! The status of tiered storage, from this node and from all nodes. Nothing here asks the store.
+//! Tiered storage status, for this node or the whole cluster. Makes no object store requests.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,26 +19,26 @@ use weir_network::internal_client::InternalClient;
 
 /// The route of one node's own report.
 pub(crate) const NODE_PATH: &str = "/cluster/remote/node";
-/// How long a frozen node delays the result.
+/// Limits how long a frozen node can delay the report.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_REPORT_BYTES: usize = 64 << 20;
 
-type AskError = Box<dyn std::error::Error + Send + Sync>;
+type FetchError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Merges the reports of all running nodes. A cluster that has never used tiered storage is not asked.
-pub(crate) async fn of_cluster(node: &Node, peers: &InternalClient) -> RemoteReport {
-    let mut report = of_node(node);
+/// Merges the reports of all running nodes. Skips the other nodes if the cluster has never used tiered storage.
+pub(crate) async fn for_cluster(node: &Node, peers: &InternalClient) -> RemoteReport {
+    let mut report = for_node(node);
     if report.topics.is_empty() && matches!(owner_of(&node.image()), Ok(None)) {
         return report;
     }
     let mut others = node.standing().nodes;
     others.retain(|it| it.lives && it.id != node.meta().node_id);
-    let mut asking = Vec::new();
+    let mut requests = Vec::new();
     for id in others.into_iter().map(|it| it.id) {
-        asking.push(async move { (id, tokio::time::timeout(NODE_TIMEOUT, ask(peers, id)).await) });
+        requests.push(async move { (id, tokio::time::timeout(NODE_TIMEOUT, fetch_report(peers, id)).await) });
     }
-    for (id, answer) in join_all(asking).await {
-        match answer.unwrap_or_else(|_| Err("timed out".into())) {
+    for (id, response) in join_all(requests).await {
+        match response.unwrap_or_else(|_| Err("timed out".into())) {
             Ok(other) => report.merge(other),
             Err(error) => _ = report.silent.insert(id, error.to_string()),
         }
@@ -47,7 +47,7 @@ pub(crate) async fn of_cluster(node: &Node, peers: &InternalClient) -> RemoteRep
 }
 
 /// The partitions that this node leads, and the faults of all its replicas.
-pub(crate) fn of_node(node: &Node) -> RemoteReport {
+pub(crate) fn for_node(node: &Node) -> RemoteReport {
     let (image, id) = (node.image(), node.meta().node_id);
     let topic = |name: &str| TieredTopic {
         partitions: image.topic(name).map_or(0, |it| it.partitions.len()),
@@ -79,8 +79,8 @@ pub(crate) fn of_node(node: &Node) -> RemoteReport {
         };
         let (name, index) = (&*partition.topic, partition.id.partition);
         for message in status.upload_error.iter().chain(&status.read_error) {
-            let alike = faults.entry((name, FaultKind::of(message)));
-            let partitions = &mut alike.or_insert_with(|| fault(Some(name), message)).partitions;
+            let entry = faults.entry((name, FaultKind::of(message)));
+            let partitions = &mut entry.or_insert_with(|| fault(Some(name), message)).partitions;
             if partitions.last() != Some(&index) {
                 partitions.push(index);
             }
@@ -128,10 +128,10 @@ fn local_bytes_from(partition: &Partition, offset: i64) -> u64 {
     parts.sum()
 }
 
-async fn ask(peers: &InternalClient, node: i32) -> Result<RemoteReport, AskError> {
+async fn fetch_report(peers: &InternalClient, node: i32) -> Result<RemoteReport, FetchError> {
     let stream = peers.reach(Some(node)).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // It ends when the sender is dropped.
+    // The connection task ends when `sender` is dropped.
     tokio::spawn(connection);
     let request = Request::get(NODE_PATH)
         .header(header::HOST, "weir")

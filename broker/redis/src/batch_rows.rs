@@ -9,55 +9,56 @@ use tables::{BatchPause, CommandBatch, Keys, Row};
 use crate::collection::Collection;
 use crate::commands::OnRows;
 use crate::layout;
-use crate::lua::{Deadline, Scripts, TOO_SLOW};
+use crate::lua::{Deadline, SCRIPT_TIMED_OUT, Scripts};
 use crate::memory::Charge;
 use crate::reply::Replies;
 use crate::rows::{CANNOT_LIST, Done, Halt, Read, Rows};
 use crate::staging::{self, Staged};
 use crate::subscriptions::{Message, Subscriptions};
-use crate::write_buffer::{Buffered, WriteBuffer};
+use crate::write_buffer::{BufferedWrite, WriteBuffer};
 
-// Released names.
+// Alias kept for API compatibility.
 pub use BatchRows as OfTurn;
 
-/// A turn that writes fewer bytes has room for what could also be done later.
-const ROOMY: usize = 128 << 10;
-/// Bytes of the messages of one turn, and what each takes beside its own.
-const MAX_PUBLISHED: usize = 16 << 20;
-const FRAME: usize = 64;
-/// Bytes of the keys that a script or a transaction has read. They are kept until the commit, outside Lua's memory.
+/// Deferrable cleanup is added to a batch only while it writes fewer bytes than this.
+const INLINE_CLEANUP_BYTES: usize = 128 << 10;
+/// Maximum total size of the messages that one batch publishes.
+const MAX_PUBLISHED_BYTES: usize = 16 << 20;
+const MESSAGE_OVERHEAD: usize = 64;
+/// Maximum total size of the keys that a script or transaction reads. They are kept until the commit, outside Lua's
+/// memory.
 const MAX_READ_KEY_BYTES: usize = 48 << 20;
 const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB of keys";
 
 /// The memory that a batch takes for each key that it has read or pinned, in addition to the key.
 const READ_OVERHEAD: usize = 128;
 
-/// A batch that would be larger is staged. The rest is room for heads and owner records.
+/// A larger batch is staged. The margin is for head and owner records.
 const MAX_UNSTAGED: usize = tables::MAX_BYTES_TOGETHER - (512 << 10);
-/// Bytes that a command, script or transaction writes. They are in memory until the commit.
+/// Maximum bytes that a command, script or transaction writes. They stay in memory until the commit.
 const MAX_BUFFERED: usize = 1 << 30;
 const TOO_LARGE: &str =
     "ERR a command, script or transaction can write at most 1 GiB, counting 160 bytes more for each element";
 
-/// Returns the keys of about so many committed records from a cursor on. It may block.
+/// `(cursor, count)`: lists the keys of about `count` committed records, starting at `cursor`. May block.
 pub type ListKeys<'t> = &'t dyn Fn(u64, usize) -> Result<Keys, Halt>;
 
-/// What others are to hear of if a turn is done.
+/// Side effects that the caller must apply when it commits the batch.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// The keys of heads that were written or deleted.
+    /// The keys of the collection head records that were written or deleted.
     pub heads: Vec<Bytes>,
-    /// What was published.
+    /// Published Pub/Sub messages.
     pub messages: Vec<Message>,
-    /// What has to be written before the turn. No further command can join it then.
+    /// Records to write before the batch. If there are any, no further command can join the batch.
     pub staged: Staged,
 }
 
 /// The rows of a table, read and written through one optimistic transaction.
 pub struct BatchRows<'t> {
-    /// What is done together.
+    /// The underlying optimistic transaction.
     pub turn: &'t mut CommandBatch,
-    /// What comes of it.
+    /// The side effects of the commands so far.
     pub effects: Effects,
     /// Whether the caller writes [`Effects::staged`].
     pub can_stage: bool,
@@ -69,31 +70,31 @@ pub struct BatchRows<'t> {
     table: &'t str,
     subscriptions: &'t Subscriptions,
     scripts: &'t Scripts,
-    /// All that is read has to hold still when something is written.
-    holds_still: bool,
-    /// The keys that the turn rests on already, where many commands may come back to them, each with its row's offset.
-    rests_on: HashMap<Bytes, Option<i64>>,
-    /// The table's mark, once the turn rests on it.
-    mark: Option<Option<Row>>,
-    published: usize,
+    /// Whether every read joins the read set, as in a script or transaction.
+    tracks_all_reads: bool,
+    /// Keys already in the read set, with their rows' offsets. Avoids duplicate entries in scripts and transactions.
+    read_set: HashMap<Bytes, Option<i64>>,
+    /// The table's marker record, cached once it is in the read set.
+    marker: Option<Option<Row>>,
+    published_bytes: usize,
     read_key_bytes: usize,
-    /// The memory of the keys that the current unit has read, and its charge including the writes.
+    /// Memory used by the keys that the current atomic unit has read.
     read_memory: usize,
     charge: Charge,
     deadline: Option<Deadline>,
-    began: Instant,
+    started: Instant,
 }
 
 impl<'t> BatchRows<'t> {
-    /// Those of the table with this name.
+    /// Wraps a batch on `table`.
     pub fn new(
-        turn: &'t mut CommandBatch,
+        batch: &'t mut CommandBatch,
         table: &'t str,
         subscriptions: &'t Subscriptions,
         scripts: &'t Scripts,
     ) -> Self {
         BatchRows {
-            turn,
+            turn: batch,
             effects: Effects::default(),
             can_stage: false,
             has_level_2: false,
@@ -102,28 +103,30 @@ impl<'t> BatchRows<'t> {
             table,
             subscriptions,
             scripts,
-            holds_still: false,
-            rests_on: HashMap::new(),
-            mark: None,
-            published: 0,
+            tracks_all_reads: false,
+            read_set: HashMap::new(),
+            marker: None,
+            published_bytes: 0,
             read_key_bytes: 0,
             read_memory: 0,
             charge: Charge::default(),
             deadline: None,
-            began: Instant::now(),
+            started: Instant::now(),
         }
     }
 
-    /// Runs a read-only command whose arguments are all keys. It sees one state of them if they are in one partition.
-    pub fn read_atomically(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done {
-        // Each key can have a string and a head.
-        let _pinned = Charge::of(2 * words.len() * READ_OVERHEAD)?;
-        let done = self.pin(&words[1..]).and_then(|()| self.attempt(does, words, out));
+    /// Runs a read-only command whose arguments are all keys. It sees a consistent snapshot if they are in one
+    /// partition.
+    pub fn read_atomically(&mut self, handler: OnRows, args: &[Bytes], out: &mut Replies) -> Done {
+        // Each key can have a string record and a collection head.
+        let _pinned = Charge::of(2 * args.len() * READ_OVERHEAD)?;
+        let done = self.pin(&args[1..]).and_then(|()| self.attempt(handler, args, out));
         self.turn.unpin();
         done
     }
 
-    /// Runs `work` as a unit: if it fails, nothing of it is written. Its writes enter the batch when the outermost unit ends.
+    /// Runs `work` as an atomic unit: if it fails, its writes are rolled back. The writes enter the batch when the
+    /// outermost unit ends.
     pub fn atomically(&mut self, work: impl FnOnce(&mut Self) -> Done) -> Done {
         let (mark, messages) = (self.turn.mark(), self.effects.messages.len());
         if self.buffer.depth() == 0 {
@@ -141,14 +144,14 @@ impl<'t> BatchRows<'t> {
         self.buffer.roll_back();
         if let Err(halt) = &done {
             match halt {
-                // What the failure rests on stays.
+                // Keeps the read set, because the error depends on it.
                 Halt::Error(_) => self.turn.unwrite(mark),
                 Halt::Pause(_) => {
                     self.turn.back_to(mark);
-                    self.rests_on.clear();
+                    self.read_set.clear();
                 }
             }
-            self.mark = None;
+            self.marker = None;
             self.effects.messages.truncate(messages);
         }
         done
@@ -164,21 +167,24 @@ impl<'t> BatchRows<'t> {
             false => (self.buffer.drain(), Staged::default()),
         };
         for (key, write) in writes {
-            self.turn.write(&key, write.value, write.ends_ms)?;
+            self.turn.write(&key, write.value, write.expires_ms)?;
         }
-        let owners = staged.owners.iter().map(|(key, head)| Buffered::size_of(key, head));
+        let owners = staged
+            .owners
+            .iter()
+            .map(|(key, head)| BufferedWrite::size_of(key, head));
         if self.turn.bytes() + owners.sum::<usize>() > tables::MAX_BYTES_TOGETHER {
             return Err(Halt::Pause(BatchPause::Full));
         }
-        (self.mark, self.effects.staged) = (None, staged);
+        (self.marker, self.effects.staged) = (None, staged);
         Ok(())
     }
 
     /// Only a new collection can be staged, so existing ones with too many changes are copied first.
-    fn stage(&mut self) -> Result<(Vec<(Bytes, Buffered)>, Staged), Halt> {
+    fn stage(&mut self) -> Result<(Vec<(Bytes, BufferedWrite)>, Staged), Halt> {
         let (mut unstaged, mut existing) = (self.turn.bytes() + self.buffer.bytes(), Vec::new());
         for (id, size) in staging::sizes(&self.buffer) {
-            match self.along(&layout::owner(&id))? {
+            match self.read_untracked(&layout::owner(&id))? {
                 Some(_) => existing.push((id, size)),
                 None => unstaged -= size,
             }
@@ -200,19 +206,20 @@ impl<'t> BatchRows<'t> {
         Ok((writes, staged))
     }
 
-    /// Whether a write waits in the buffer. That of a single command's string does not: it is the common case, and gains nothing.
+    /// Whether a write to `key` goes through the write buffer. A single command's string write bypasses it: that is the
+    /// common case, and buffering gains nothing.
     fn is_buffered(&self, key: &[u8]) -> bool {
         let is_of_collection = || self.escapes() && (layout::is_head(key) || layout::part_of(key).is_some());
-        self.buffer.depth() > 0 && (self.holds_still || is_of_collection()) && self.is_in_one_piece()
+        self.buffer.depth() > 0 && (self.tracks_all_reads || is_of_collection()) && self.is_in_one_piece()
     }
 
-    fn buffered_row(&self, key: &Bytes, write: &Buffered) -> Option<Row> {
-        let has_expired = write.ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms());
+    fn buffered_row(&self, key: &Bytes, write: &BufferedWrite) -> Option<Row> {
+        let has_expired = write.expires_ms.is_some_and(|expires_ms| expires_ms <= self.now_ms());
         write.value.clone().filter(|_| !has_expired).map(|value| Row {
             key: key.clone(),
             value,
             offset: i64::MAX,
-            ends_ms: write.ends_ms,
+            ends_ms: write.expires_ms,
         })
     }
 
@@ -239,22 +246,22 @@ impl<'t> BatchRows<'t> {
             .resize(self.read_memory + self.buffer.bytes() + self.turn.bytes())
     }
 
-    fn along(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
+    fn read_untracked(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
         let mark = self.turn.mark();
         let row = self.turn.get_to_write(key)?;
         self.turn.back_to(mark);
         Ok(row)
     }
 
-    fn rest_on(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
+    fn read_tracked(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
         let offset = |row: &Option<Row>| row.as_ref().map(|row| row.offset);
-        if let Some(known) = self.rests_on.get(key).copied() {
-            let row = self.along(key)?;
+        if let Some(known) = self.read_set.get(key).copied() {
+            let row = self.read_untracked(key)?;
             if offset(&row) == known {
                 return Ok(row);
             }
         }
-        if self.holds_still {
+        if self.tracks_all_reads {
             self.read_key_bytes += key.len();
             if self.read_key_bytes > MAX_READ_KEY_BYTES {
                 return Err(TOO_MANY_KEYS.into());
@@ -263,8 +270,8 @@ impl<'t> BatchRows<'t> {
         self.read_memory += key.len() + READ_OVERHEAD;
         self.charge()?;
         let row = self.turn.get_to_write(key)?;
-        if self.holds_still {
-            self.rests_on.insert(key.clone(), offset(&row));
+        if self.tracks_all_reads {
+            self.read_set.insert(key.clone(), offset(&row));
         }
         Ok(row)
     }
@@ -273,46 +280,46 @@ impl<'t> BatchRows<'t> {
 impl Rows for BatchRows<'_> {
     fn read(&mut self, key: &Bytes, how: Read) -> Result<Option<Row>, Halt> {
         if self.deadline.is_some_and(Deadline::has_passed) {
-            return Err(TOO_SLOW.into());
+            return Err(SCRIPT_TIMED_OUT.into());
         }
         if let Some(write) = self.buffer.get(key) {
             return Ok(self.buffered_row(key, write));
         }
         let is_mark = *key == layout::MARK && self.escapes();
-        match (how, &self.mark) {
+        match (how, &self.marker) {
             _ if self.turn.is_pinned() => Ok(self.turn.get(key)?),
             (_, Some(mark)) if is_mark => Ok(mark.clone()),
-            (Read::Along, _) => self.along(key),
-            (Read::Told, _) if !self.holds_still => Ok(self.turn.get(key)?),
-            _ if is_mark => Ok(self.mark.insert(self.turn.get_to_write(key)?).clone()),
-            _ => self.rest_on(key),
+            (Read::Along, _) => self.read_untracked(key),
+            (Read::Told, _) if !self.tracks_all_reads => Ok(self.turn.get(key)?),
+            _ if is_mark => Ok(self.marker.insert(self.turn.get_to_write(key)?).clone()),
+            _ => self.read_tracked(key),
         }
     }
 
-    fn put(&mut self, key: &Bytes, value: Option<Bytes>, ends_ms: Option<i64>) -> Done {
+    fn put(&mut self, key: &Bytes, value: Option<Bytes>, expires_ms: Option<i64>) -> Done {
         if *key == layout::MARK {
-            self.mark = None;
+            self.marker = None;
         }
         if layout::is_head(key) {
             self.effects.heads.push(key.clone());
         }
         if !self.is_buffered(key) {
-            self.turn.write(key, value, ends_ms)?;
+            self.turn.write(key, value, expires_ms)?;
             return self.charge();
         }
-        // The table checks the write now, so that an error is that of the right command.
+        // Validates the write now, so that an error is attributed to the right command.
         let mark = self.turn.mark();
-        self.turn.write(key, value.clone(), ends_ms)?;
+        self.turn.write(key, value.clone(), expires_ms)?;
         self.turn.back_to(mark);
         // A key that is created and deleted again must appear in the log, where `WATCH` looks for it.
         if value.is_none()
             && layout::part_of(key).is_none()
             && let Some(created) = self.buffer.get(key).filter(|it| it.value.is_some()).cloned()
-            && self.along(key)?.is_none()
+            && self.read_untracked(key)?.is_none()
         {
-            self.turn.write(key, created.value, created.ends_ms)?;
+            self.turn.write(key, created.value, created.expires_ms)?;
         }
-        self.buffer.put(key, value, ends_ms);
+        self.buffer.put(key, value, expires_ms);
         match self.buffer.bytes() > MAX_BUFFERED {
             true => Err(TOO_LARGE.into()),
             false => self.charge(),
@@ -324,7 +331,7 @@ impl Rows for BatchRows<'_> {
     }
 
     fn began(&self) -> Instant {
-        self.began
+        self.started
     }
 
     fn escapes(&self) -> bool {
@@ -336,17 +343,17 @@ impl Rows for BatchRows<'_> {
     }
 
     fn has_room(&self) -> bool {
-        self.turn.bytes() + self.buffer.bytes() < ROOMY
+        self.turn.bytes() + self.buffer.bytes() < INLINE_CLEANUP_BYTES
     }
 
-    fn attempt(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done {
+    fn attempt(&mut self, handler: OnRows, args: &[Bytes], out: &mut Replies) -> Done {
         let begin = out.len();
-        let done = self.atomically(|rows| does(rows, words, out).and_then(|()| out.check_length(begin)));
+        let done = self.atomically(|rows| handler(rows, args, out).and_then(|()| out.check_length(begin)));
         done.inspect_err(|_| out.truncate(begin))
     }
 
     fn hold_still(&mut self, holds: bool) -> bool {
-        std::mem::replace(&mut self.holds_still, holds)
+        std::mem::replace(&mut self.tracks_all_reads, holds)
     }
 
     fn set_deadline(&mut self, deadline: Option<Deadline>) {
@@ -354,12 +361,12 @@ impl Rows for BatchRows<'_> {
     }
 
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt> {
-        self.published += channel.len() + message.len() + FRAME;
-        if self.published > MAX_PUBLISHED {
+        self.published_bytes += channel.len() + message.len() + MESSAGE_OVERHEAD;
+        if self.published_bytes > MAX_PUBLISHED_BYTES {
             return Err(Halt::Pause(BatchPause::Full));
         }
         self.effects.messages.push(Message::new(channel, message));
-        Ok(self.subscriptions.listeners(self.table, channel))
+        Ok(self.subscriptions.subscriber_count(self.table, channel))
     }
 
     fn scripts(&self) -> &Scripts {
@@ -376,23 +383,25 @@ impl Rows for BatchRows<'_> {
 
     fn keys(&mut self, cursor: u64, count: usize) -> Result<Keys, Halt> {
         if self.deadline.is_some_and(Deadline::has_passed) {
-            return Err(TOO_SLOW.into());
+            return Err(SCRIPT_TIMED_OUT.into());
         }
-        // Elsewhere the batch's own writes are not in the buffer.
-        let list = self.list_keys.filter(|_| self.is_in_one_piece() || !self.holds_still);
+        // With several partitions, writes bypass the buffer, so a script or transaction would not see its own keys.
+        let list = self
+            .list_keys
+            .filter(|_| self.is_in_one_piece() || !self.tracks_all_reads);
         let mut page = list.ok_or(CANNOT_LIST)?(cursor, count)?;
-        let exists = |key: &Bytes, write: &Buffered| self.buffered_row(key, write).is_some();
+        let exists = |key: &Bytes, write: &BufferedWrite| self.buffered_row(key, write).is_some();
         page.keys
             .retain(|key| self.buffer.get(key).is_none_or(|write| exists(key, write)));
-        // The first page also has the keys that the table lacks so far.
+        // The first page also includes the keys created by this batch.
         if cursor == 0 {
             let written = self
                 .buffer
                 .iter()
                 .filter(|(key, write)| layout::part_of(key).is_none() && exists(key, write));
             for key in written.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-                // An offset that is not in the log is that of this batch.
-                if self.along(&key)?.is_none_or(|row| row.offset == i64::MAX) {
+                // Offset `i64::MAX` marks a row written by this batch.
+                if self.read_untracked(&key)?.is_none_or(|row| row.offset == i64::MAX) {
                     page.keys.push(key);
                 }
             }

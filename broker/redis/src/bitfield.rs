@@ -4,14 +4,14 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use crate::bitmaps::{bit, modify, offset, set_bit};
-use crate::elements::{integer, is};
+use crate::bitmaps::{bit, modify, parse_offset, set_bit};
+use crate::elements::{is_keyword, parse_int};
 use crate::number::whole;
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
 
-const NO_TYPE: &str =
+const INVALID_TYPE: &str =
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
 
 #[derive(Clone, Copy)]
@@ -34,13 +34,13 @@ struct Field {
     offset: usize,
 }
 
-pub(crate) fn bitfield<const WRITES: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let steps = parse(&words[2..])?;
+pub(crate) fn bitfield<const WRITES: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let steps = parse(&args[2..])?;
     let written = steps.iter().filter(|(_, action, _)| *action != Action::Get);
     out.array(steps.len());
     match written.map(|(field, ..)| field.end()).max() {
         Some(_) if !WRITES => Err("ERR BITFIELD_RO only supports the GET subcommand".into()),
-        Some(bits) => modify(rows, &words[1], bits, |bytes| {
+        Some(bits) => modify(rows, &args[1], bits, |bytes| {
             for (field, action, overflow) in &steps {
                 match field.apply(bytes, *action, *overflow) {
                     Some(number) => out.number(number as i64),
@@ -49,7 +49,7 @@ pub(crate) fn bitfield<const WRITES: bool>(rows: &mut dyn Rows, words: &[Bytes],
             }
         }),
         None => {
-            let value = rows.get(&words[1])?.map(|row| row.value).unwrap_or_default();
+            let value = rows.get(&args[1])?.map(|row| row.value).unwrap_or_default();
             steps
                 .iter()
                 .for_each(|(field, ..)| out.number(field.read(&value) as i64));
@@ -58,21 +58,25 @@ pub(crate) fn bitfield<const WRITES: bool>(rows: &mut dyn Rows, words: &[Bytes],
     }
 }
 
-fn parse(mut words: &[Bytes]) -> Result<Vec<(Field, Action, Overflow)>, Halt> {
+fn parse(mut args: &[Bytes]) -> Result<Vec<(Field, Action, Overflow)>, Halt> {
     let (mut steps, mut overflow) = (Vec::new(), Overflow::Wrap);
     loop {
-        words = match words {
+        args = match args {
             [] => return Ok(steps),
-            [name, kind, offset, rest @ ..] if is(name, "get") => {
+            [name, kind, offset, rest @ ..] if is_keyword(name, "get") => {
                 steps.push((Field::parse(kind, offset)?, Action::Get, overflow));
                 rest
             }
-            [name, kind, offset, number, rest @ ..] if is(name, "set") || is(name, "incrby") => {
-                let action = if is(name, "set") { Action::Set } else { Action::Add };
-                steps.push((Field::parse(kind, offset)?, action(integer(number)?), overflow));
+            [name, kind, offset, number, rest @ ..] if is_keyword(name, "set") || is_keyword(name, "incrby") => {
+                let action = if is_keyword(name, "set") {
+                    Action::Set
+                } else {
+                    Action::Add
+                };
+                steps.push((Field::parse(kind, offset)?, action(parse_int(number)?), overflow));
                 rest
             }
-            [name, mode, rest @ ..] if is(name, "overflow") => {
+            [name, mode, rest @ ..] if is_keyword(name, "overflow") => {
                 overflow = match mode.to_ascii_uppercase().as_slice() {
                     b"WRAP" => Overflow::Wrap,
                     b"SAT" => Overflow::Saturate,
@@ -87,15 +91,15 @@ fn parse(mut words: &[Bytes]) -> Result<Vec<(Field, Action, Overflow)>, Halt> {
 }
 
 impl Field {
-    fn parse(kind: &[u8], place: &[u8]) -> Result<Self, Halt> {
+    fn parse(kind: &[u8], position: &[u8]) -> Result<Self, Halt> {
         let (is_signed, width) = match kind.split_first().map(|(sign, width)| (sign, whole(width))) {
             Some((b'i', Some(width @ 1..=64))) => (true, width as u32),
             Some((b'u', Some(width @ 1..=63))) => (false, width as u32),
-            _ => return Err(NO_TYPE.into()),
+            _ => return Err(INVALID_TYPE.into()),
         };
-        let offset = match place {
-            [b'#', index @ ..] => offset(index, width)?,
-            _ => offset(place, 1)?,
+        let offset = match position {
+            [b'#', index @ ..] => parse_offset(index, width)?,
+            _ => parse_offset(position, 1)?,
         };
         Ok(Field {
             is_signed,
@@ -129,7 +133,7 @@ impl Field {
             Action::Get => return Some(before),
             // Redis converts the value to the field's signedness first.
             Action::Set(number) if !self.is_signed => i128::from(number as u64),
-            // Redis' range check overflows for the lowest numbers, and takes them for too high.
+            // Redis' range check overflows for very negative numbers and treats them as too large.
             Action::Set(number) if self.width < 64 && range.end() - i128::from(number) > i128::from(i64::MAX) => {
                 i128::from(number as u64)
             }

@@ -1,4 +1,5 @@
-//! The arguments of commands that wait for an element. Their handlers make one attempt; [`waiters`](crate::waiters) has those who wait.
+//! Argument parsing for blocking commands. Their handlers make a single attempt; [`waiters`](crate::waiters) queues the
+//! blocked clients.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,15 +12,15 @@ use crate::rows::Halt;
 use crate::score;
 use crate::streams::read::ReadArgs;
 
-/// Nobody waits longer, in seconds: a hundred years.
-const FOR_EVER: f64 = 100.0 * 365.0 * 86_400.0;
+/// A hundred years, which stands in for no timeout.
+const MAX_TIMEOUT_SECS: f64 = 100.0 * 365.0 * 86_400.0;
 /// A blocked read of a stream without `COUNT` gets at most this many entries, as in Redis.
 const BLOCKED_READ_COUNT: &str = "1000";
 
-/// A time to wait, told in seconds; 0 is for ever.
-pub(crate) fn seconds(word: &[u8]) -> Result<Duration, Halt> {
-    match score::read(word).ok_or("ERR timeout is not a float or out of range")? {
-        // Redis' milliseconds overflow.
+/// Parses a timeout in seconds; 0 means no timeout.
+pub(crate) fn parse_timeout(arg: &[u8]) -> Result<Duration, Halt> {
+    match score::parse_strict(arg).ok_or("ERR timeout is not a float or out of range")? {
+        // Redis reports a huge timeout as negative, because its milliseconds overflow.
         seconds if seconds < 0.0 || seconds * 1e3 >= i64::MAX as f64 => Err("ERR timeout is negative".into()),
         seconds => Ok(duration(seconds)),
     }
@@ -27,34 +28,31 @@ pub(crate) fn seconds(word: &[u8]) -> Result<Duration, Halt> {
 
 fn duration(seconds: f64) -> Duration {
     Duration::from_secs_f64(if seconds == 0.0 {
-        FOR_EVER
+        MAX_TIMEOUT_SECS
     } else {
-        seconds.min(FOR_EVER)
+        seconds.min(MAX_TIMEOUT_SECS)
     })
 }
 
-/// How long a command waits at most. `None`: it does not, or is wrong.
-pub fn patience(command: &Command, words: &[Bytes]) -> Option<Duration> {
+/// The timeout of a blocking command. `None` if the command does not block or its arguments are invalid.
+pub fn patience(command: &Command, args: &[Bytes]) -> Option<Duration> {
     match command.name {
         _ if !command.blocks() => None,
-        "xread" | "xreadgroup" => ReadArgs::parse(words)
-            .ok()?
-            .block_ms
-            .map(|ms| duration(ms as f64 / 1e3)),
-        "blmpop" | "bzmpop" => seconds(&words[1]).ok(),
-        _ => seconds(words.last()?).ok(),
+        "xread" | "xreadgroup" => ReadArgs::parse(args).ok()?.block_ms.map(|ms| duration(ms as f64 / 1e3)),
+        "blmpop" | "bzmpop" => parse_timeout(&args[1]).ok(),
+        _ => parse_timeout(args.last()?).ok(),
     }
 }
 
-/// The places of the keys of `XREAD` or `XREADGROUP`; as many ids follow. None for another command.
+/// The argument indexes of the keys of `XREAD` or `XREADGROUP`; one id per key follows them. Empty for other commands.
 pub fn streams(command: &Command, words: &[Bytes]) -> Range<usize> {
     let args = (command.blocks() && awaited_kind(command) == Kind::Stream).then(|| ReadArgs::parse(words).ok());
     args.flatten().map_or(0..0, |args| args.keys)
 }
 
-/// Whether an answer is nothing.
-pub fn is_nothing(answer: &[u8]) -> bool {
-    matches!(answer, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
+/// Whether `reply` is a null reply, in RESP2 or RESP3.
+pub fn is_nothing(reply: &[u8]) -> bool {
+    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }
 
 /// The type that a blocking command waits for.
@@ -67,13 +65,14 @@ pub(crate) fn awaited_kind(command: &Command) -> Kind {
 }
 
 /// The keys whose elements a blocking command waits for.
-pub fn awaited_keys<'w>(command: &Command, words: &'w [Bytes]) -> impl Iterator<Item = &'w Bytes> {
+pub fn awaited_keys<'w>(command: &Command, args: &'w [Bytes]) -> impl Iterator<Item = &'w Bytes> {
     let has_destination = matches!(command.name, "blmove" | "brpoplpush");
-    command.keys(words).take(if has_destination { 1 } else { usize::MAX })
+    command.keys(args).take(if has_destination { 1 } else { usize::MAX })
 }
 
-/// A valid blocking command with only one of its [`awaited_keys`]. A client gets the key that was filled first, whichever it has named first.
-pub(crate) fn narrowed(command: &Command, words: &[Bytes], index: usize) -> Vec<Bytes> {
+/// Rewrites a valid blocking command to use only the awaited key at `index`. A client is served from the first key to
+/// receive an element, regardless of argument order.
+pub(crate) fn with_single_key(command: &Command, words: &[Bytes], index: usize) -> Vec<Bytes> {
     match command.name {
         "blmove" | "brpoplpush" => words.to_vec(),
         "blmpop" | "bzmpop" => {

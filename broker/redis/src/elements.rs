@@ -1,12 +1,12 @@
-//! What commands on several types of collections have in common.
+//! Handlers and argument parsers shared by several collection types.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::blocking::seconds;
-use crate::collection::{Collection, Kind, MAX_READ, TOO_MANY, name_of, number_of};
-use crate::expiry::NO_NUMBER;
+use crate::blocking::parse_timeout;
+use crate::collection::{Collection, Kind, MAX_READ_ENTRIES, READ_TOO_LARGE, name_of, number_of};
+use crate::expiry::NOT_AN_INTEGER;
 use crate::glob::Matcher;
 use crate::memory::Charge;
 use crate::number::whole;
@@ -15,35 +15,35 @@ use crate::rows::{Done, Halt, Rows};
 use crate::scan::Scan;
 use crate::strings::SYNTAX;
 
-pub(crate) const NO_KEYS: &str = "ERR numkeys should be greater than 0";
+pub(crate) const INVALID_NUMKEYS: &str = "ERR numkeys should be greater than 0";
 pub(crate) const NEGATIVE_LIMIT: &str = "ERR LIMIT can't be negative";
 
 /// Limits what a command that combines or sorts collections reads and keeps in memory.
 #[derive(Default)]
 pub(crate) struct Budget {
-    bytes: usize,
-    kept: usize,
+    read_bytes: usize,
+    retained_bytes: usize,
     charge: Charge,
 }
 
 impl Budget {
     const MAX_BYTES: usize = 1 << 30;
-    const PER_ELEMENT: usize = 64;
+    const ELEMENT_OVERHEAD: usize = 64;
 
     /// Charges an element that stays in memory until this is dropped.
-    pub(crate) fn keep(&mut self, bytes: usize) -> Done {
+    pub(crate) fn retain(&mut self, bytes: usize) -> Done {
         // Vectors and hash tables can be half empty.
-        self.kept += bytes + 2 * Self::PER_ELEMENT;
-        self.charge.resize(self.kept)
+        self.retained_bytes += bytes + 2 * Self::ELEMENT_OVERHEAD;
+        self.charge.resize(self.retained_bytes)
     }
 
     pub(crate) fn spend(&mut self, element: &[u8]) -> Done {
-        self.spend_bytes(element.len() + Self::PER_ELEMENT)
+        self.spend_bytes(element.len() + Self::ELEMENT_OVERHEAD)
     }
 
     pub(crate) fn spend_bytes(&mut self, bytes: usize) -> Done {
-        self.bytes += bytes;
-        match self.bytes > Self::MAX_BYTES {
+        self.read_bytes += bytes;
+        match self.read_bytes > Self::MAX_BYTES {
             true => {
                 Err("ERR a command can combine or sort at most 1 GiB, counting 64 bytes more for each element".into())
             }
@@ -55,23 +55,23 @@ impl Budget {
 /// The arguments of `LMPOP`, `ZMPOP` and their blocking forms.
 pub(crate) struct MultiPop<'w> {
     pub(crate) keys: &'w [Bytes],
-    /// Whether it takes from the left or the lowest end.
+    /// Whether to pop from the left (lists) or the minimum (sorted sets).
     pub(crate) takes_first: bool,
     pub(crate) count: u64,
 }
 
 impl<'w> MultiPop<'w> {
-    /// `ends`: the names of the first and the last end.
-    pub(crate) fn parse(words: &'w [Bytes], blocks: bool, ends: [&str; 2]) -> Result<Self, Halt> {
-        let (count, rest) = words[1 + usize::from(blocks)..].split_first().ok_or(SYNTAX)?;
+    /// `ends` are the keywords for the two ends, such as `LEFT` and `RIGHT`.
+    pub(crate) fn parse(args: &'w [Bytes], blocks: bool, ends: [&str; 2]) -> Result<Self, Halt> {
+        let (count, rest) = args[1 + usize::from(blocks)..].split_first().ok_or(SYNTAX)?;
         let (keys, rest) = rest
-            .split_at_checked(positive(count, NO_KEYS)? as usize)
+            .split_at_checked(parse_positive(count, INVALID_NUMKEYS)? as usize)
             .ok_or(SYNTAX)?;
         let (end, options) = rest.split_first().ok_or(SYNTAX)?;
-        let takes_first = ends.iter().position(|name| is(end, name)).ok_or(SYNTAX)? == 0;
+        let takes_first = ends.iter().position(|name| is_keyword(end, name)).ok_or(SYNTAX)? == 0;
         let (count, rest) = match options {
-            [name, count, rest @ ..] if is(name, "count") => {
-                (positive(count, "ERR count should be greater than 0")?, rest)
+            [name, count, rest @ ..] if is_keyword(name, "count") => {
+                (parse_positive(count, "ERR count should be greater than 0")?, rest)
             }
             rest => (1, rest),
         };
@@ -79,7 +79,7 @@ impl<'w> MultiPop<'w> {
             return Err(SYNTAX.into());
         }
         if blocks {
-            seconds(&words[1])?;
+            parse_timeout(&args[1])?;
         }
         Ok(MultiPop {
             keys,
@@ -89,25 +89,27 @@ impl<'w> MultiPop<'w> {
     }
 }
 
-pub(crate) fn is(word: &[u8], name: &str) -> bool {
-    word.eq_ignore_ascii_case(name.as_bytes())
+pub(crate) fn is_keyword(arg: &[u8], name: &str) -> bool {
+    arg.eq_ignore_ascii_case(name.as_bytes())
 }
 
-pub(crate) fn integer(word: &[u8]) -> Result<i64, Halt> {
-    Ok(whole(word).ok_or(NO_NUMBER)?)
+pub(crate) fn parse_int(arg: &[u8]) -> Result<i64, Halt> {
+    Ok(whole(arg).ok_or(NOT_AN_INTEGER)?)
 }
 
-/// A number that is not negative, or this error.
-pub(crate) fn natural(word: &[u8], error: &'static str) -> Result<u64, Halt> {
-    Ok(whole(word).and_then(|number| u64::try_from(number).ok()).ok_or(error)?)
+/// Parses a non-negative integer, or fails with `error`.
+pub(crate) fn parse_unsigned(arg: &[u8], error: &'static str) -> Result<u64, Halt> {
+    Ok(whole(arg).and_then(|number| u64::try_from(number).ok()).ok_or(error)?)
 }
 
-pub(crate) fn positive(word: &[u8], error: &'static str) -> Result<u64, Halt> {
-    Ok(Some(natural(word, error)?).filter(|number| *number > 0).ok_or(error)?)
+pub(crate) fn parse_positive(arg: &[u8], error: &'static str) -> Result<u64, Halt> {
+    Ok(Some(parse_unsigned(arg, error)?)
+        .filter(|number| *number > 0)
+        .ok_or(error)?)
 }
 
-/// The ranks of up to `count` elements at one end.
-pub(crate) fn end(collection: &Collection, count: u64, is_first: bool) -> Range<u64> {
+/// The ranks of the first or last `count` elements.
+pub(crate) fn end_ranks(collection: &Collection, count: u64, is_first: bool) -> Range<u64> {
     let (len, count) = (collection.len(), count.min(collection.len()));
     if is_first { 0..count } else { len - count..len }
 }
@@ -120,57 +122,57 @@ pub(crate) fn order_integers<T>(members: &mut [T], name: impl Fn(&T) -> &[u8]) {
     }
 }
 
-/// How many are to be popped, if that is said.
-pub(crate) fn how_many(words: &[Bytes]) -> Result<Option<u64>, Halt> {
-    match words {
+/// Parses the optional count of a pop command.
+pub(crate) fn parse_pop_count(args: &[Bytes]) -> Result<Option<u64>, Halt> {
+    match args {
         [] => Ok(None),
-        [count] => natural(count, "ERR value is out of range, must be positive").map(Some),
+        [count] => parse_unsigned(count, "ERR value is out of range, must be positive").map(Some),
         _ => Err(SYNTAX.into()),
     }
 }
 
-pub(crate) fn len(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
-    out.number(Collection::open(rows, &words[1], kind)?.len() as i64);
+pub(crate) fn len(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
+    out.number(Collection::open(rows, &args[1], kind)?.len() as i64);
     Ok(())
 }
 
-pub(crate) fn has(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
-    let found = Collection::open(rows, &words[1], kind)?.get(rows, &words[2])?;
+pub(crate) fn has(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
+    let found = Collection::open(rows, &args[1], kind)?.get(rows, &args[2])?;
     out.number(i64::from(found.is_some()));
     Ok(())
 }
 
-pub(crate) fn remove(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
-    let (mut collection, mut removed) = (Collection::open(rows, &words[1], kind)?, 0);
-    for name in &words[2..] {
-        removed += i64::from(collection.unset(rows, name)?);
+pub(crate) fn remove(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
+    let (mut collection, mut removed) = (Collection::open(rows, &args[1], kind)?, 0);
+    for name in &args[2..] {
+        removed += i64::from(collection.remove_named(rows, name)?);
     }
     out.number(removed);
     collection.save(rows)
 }
 
 /// `SRANDMEMBER`, `HRANDFIELD`, `ZRANDMEMBER`.
-pub(crate) fn random(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
-    if kind == Kind::Set && words.len() > 3 {
+pub(crate) fn random(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
+    if kind == Kind::Set && args.len() > 3 {
         return Err(SYNTAX.into());
     }
-    let count = words.get(2).map(|count| integer(count)).transpose()?;
+    let count = args.get(2).map(|count| parse_int(count)).transpose()?;
     if count == Some(i64::MIN) {
         return Err(
             "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807".into(),
         );
     }
-    let with_values = match words.get(3..).unwrap_or_default() {
+    let with_values = match args.get(3..).unwrap_or_default() {
         [] => false,
-        [with] if is(with, if kind == Kind::Hash { "withvalues" } else { "withscores" }) => true,
+        [with] if is_keyword(with, if kind == Kind::Hash { "withvalues" } else { "withscores" }) => true,
         _ => return Err(SYNTAX.into()),
     };
     if with_values && count.is_some_and(|count| count.abs() > i64::MAX / 2) {
         return Err("ERR value is out of range".into());
     }
-    let mut collection = Collection::open(rows, &words[1], kind)?;
+    let mut collection = Collection::open(rows, &args[1], kind)?;
     let mut budget = Budget::default();
-    let entries = by_chance(rows, &collection, count.unwrap_or(1), &mut budget)?;
+    let entries = random_entries(rows, &collection, count.unwrap_or(1), &mut budget)?;
     match count {
         None if entries.is_empty() => out.null(),
         None => {}
@@ -182,14 +184,14 @@ pub(crate) fn random(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, ki
         match kind {
             _ if !with_values => {}
             Kind::Hash => out.bulk(name_of(&collection.value(rows, &entry)?)),
-            _ => out.score(crate::score::of(&entry)),
+            _ => out.score(crate::score::of_entry(&entry)),
         }
     }
     Ok(())
 }
 
-/// Entries by chance: so many different ones, or if that is negative so many that may be the same.
-fn by_chance(
+/// Picks `count` distinct random entries. If `count` is negative, picks `-count` entries and allows duplicates.
+fn random_entries(
     rows: &mut dyn Rows,
     collection: &Collection,
     count: i64,
@@ -199,8 +201,8 @@ fn by_chance(
     if len == 0 || count >= len as i64 {
         return collection.entries(rows, 0..len);
     }
-    if count.unsigned_abs() > MAX_READ {
-        return Err(TOO_MANY.into());
+    if count.unsigned_abs() > MAX_READ_ENTRIES {
+        return Err(READ_TOO_LARGE.into());
     }
     let ranks: Vec<_> = match count {
         ..0 => (count..0).map(|_| rand::random_range(0..len as usize)).collect(),
@@ -211,31 +213,32 @@ fn by_chance(
         let entry = collection.entry(rows, rank as u64)?;
         bytes += entry.len();
         if bytes > MAX_BYTES {
-            return Err(TOO_MANY.into());
+            return Err(READ_TOO_LARGE.into());
         }
-        budget.keep(entry.len())?;
-        // It is not to keep its page in memory.
+        budget.retain(entry.len())?;
+        // Copied so that the entry does not keep its whole page in memory.
         found.push(Bytes::copy_from_slice(&entry));
     }
     Ok(found)
 }
 
-/// `HSCAN`, `SSCAN`, `ZSCAN`. A cursor is the number of the next entry, so those with the same number come together.
-pub(crate) fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
-    /// One that has no more is given whole.
-    const SMALL: u64 = 128;
-    Scan::read(&words[2..3])?;
-    let mut collection = Collection::open(rows, &words[1], kind)?;
+/// `HSCAN`, `SSCAN`, `ZSCAN`. The cursor is the next entry's sequence number or score, so members with equal scores are
+/// returned together.
+pub(crate) fn scan(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
+    /// A collection up to this size is returned in one page.
+    const MAX_SINGLE_PAGE: u64 = 128;
+    Scan::read(&args[2..3])?;
+    let mut collection = Collection::open(rows, &args[1], kind)?;
     // Redis does not look at the options if the key does not exist.
-    let words = if collection.exists() { &words[2..] } else { &words[2..3] };
-    let asked = Scan::read(words)?;
-    if asked.kind.is_some() {
+    let args = if collection.exists() { &args[2..] } else { &args[2..3] };
+    let request = Scan::read(args)?;
+    if request.kind.is_some() {
         return Err(SYNTAX.into());
     }
-    let (len, start) = (collection.len(), collection.rank_of(rows, asked.cursor, b"")?);
+    let (len, start) = (collection.len(), collection.rank_of(rows, request.cursor, b"")?);
     let (mut end, mut next) = (len, 0);
-    if len > SMALL && start + (asked.count as u64) < len {
-        let last = number_of(&collection.entry(rows, start + asked.count as u64 - 1)?);
+    if len > MAX_SINGLE_PAGE && start + (request.count as u64) < len {
+        let last = number_of(&collection.entry(rows, start + request.count as u64 - 1)?);
         next = last.saturating_add(1);
         end = collection.rank_of(rows, next, b"")?;
     }
@@ -245,7 +248,7 @@ pub(crate) fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind
     }
     let mut matcher = Matcher::default();
     entries.retain(|entry| {
-        asked
+        request
             .pattern
             .as_ref()
             .is_none_or(|it| matcher.matches(it, name_of(entry)))
@@ -258,7 +261,7 @@ pub(crate) fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind
         out.bulk(name_of(&entry));
         match kind {
             Kind::Hash => out.bulk(name_of(&collection.value(rows, &entry)?)),
-            Kind::Sorted => out.bulk(crate::score::text(crate::score::of(&entry)).as_bytes()),
+            Kind::Sorted => out.bulk(crate::score::format(crate::score::of_entry(&entry)).as_bytes()),
             _ => {}
         }
     }

@@ -1,18 +1,18 @@
-//! When rows end, as commands say it: in seconds or milliseconds, from now on or since 1970.
+//! Parses expiry arguments: seconds or milliseconds, relative to now or to the Unix epoch.
 
 use bytes::Bytes;
 
 use super::number::whole;
 use super::rows::Halt;
 
-pub(super) const NO_NUMBER: &str = "ERR value is not an integer or out of range";
+pub(super) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
-/// How a time is told.
+/// The unit and origin of an expiry argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Unit {
-    /// Else milliseconds.
+    /// Seconds if true, otherwise milliseconds.
     pub(super) is_seconds: bool,
-    /// Since 1970; else from now on.
+    /// Relative to the Unix epoch if true, otherwise to now.
     pub(super) is_absolute: bool,
 }
 
@@ -30,7 +30,7 @@ impl Unit {
     }
 
     /// The unit of an option of `SET` and `GETEX`.
-    pub(super) fn of_option(option: &[u8]) -> Option<Unit> {
+    pub(super) fn from_option(option: &[u8]) -> Option<Unit> {
         let known = [
             (&b"EX"[..], Unit::EX),
             (b"PX", Unit::PX),
@@ -41,9 +41,9 @@ impl Unit {
         found.map(|(_, unit)| *unit)
     }
 
-    /// The end that a number says, in milliseconds since 1970. It can have passed.
-    pub(super) fn end(self, number: &[u8], now_ms: i64, command: &str) -> Result<i64, Halt> {
-        let number = whole(number).ok_or(NO_NUMBER)?;
+    /// Parses an expiry argument into Unix milliseconds. The result may be in the past.
+    pub(super) fn parse_expiry(self, number: &[u8], now_ms: i64, command: &str) -> Result<i64, Halt> {
+        let number = whole(number).ok_or(NOT_AN_INTEGER)?;
         let ms = match self.is_seconds {
             true => number.checked_mul(1_000),
             false => Some(number),
@@ -55,9 +55,9 @@ impl Unit {
         end.ok_or_else(|| invalid(command))
     }
 
-    /// The same where the number has to be more than nothing.
-    pub(super) fn end_of_new(self, number: &[u8], now_ms: i64, command: &str) -> Result<i64, Halt> {
-        let end = self.end(number, now_ms, command)?;
+    /// Like [`Self::parse_expiry`], but the argument must be positive.
+    pub(super) fn parse_positive_expiry(self, number: &[u8], now_ms: i64, command: &str) -> Result<i64, Halt> {
+        let end = self.parse_expiry(number, now_ms, command)?;
         match whole(number) {
             Some(1..) => Ok(end),
             _ => Err(invalid(command)),
@@ -69,24 +69,24 @@ fn invalid(command: &str) -> Halt {
     Halt::Error(format!("ERR invalid expire time in '{command}' command").into())
 }
 
-/// What `EXPIRE` and its like ask of the end that a row has.
+/// The `NX`, `XX`, `GT` and `LT` options of the `EXPIRE` commands.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct OnlyIf {
-    has_none: bool,
-    has_one: bool,
-    later: bool,
-    earlier: bool,
+pub(super) struct ExpireCondition {
+    nx: bool,
+    xx: bool,
+    gt: bool,
+    lt: bool,
 }
 
-impl OnlyIf {
-    pub(super) fn read(options: &[Bytes]) -> Result<Self, Halt> {
-        let mut only_if = OnlyIf::default();
+impl ExpireCondition {
+    pub(super) fn parse(options: &[Bytes]) -> Result<Self, Halt> {
+        let mut only_if = ExpireCondition::default();
         for option in options {
             let field = match option.to_ascii_uppercase().as_slice() {
-                b"NX" => &mut only_if.has_none,
-                b"XX" => &mut only_if.has_one,
-                b"GT" => &mut only_if.later,
-                b"LT" => &mut only_if.earlier,
+                b"NX" => &mut only_if.nx,
+                b"XX" => &mut only_if.xx,
+                b"GT" => &mut only_if.gt,
+                b"LT" => &mut only_if.lt,
                 _ => {
                     let option = String::from_utf8_lossy(&option[..option.len().min(128)]);
                     return Err(Halt::Error(format!("ERR Unsupported option {option}").into()));
@@ -94,20 +94,20 @@ impl OnlyIf {
             };
             *field = true;
         }
-        if only_if.has_none && (only_if.has_one || only_if.later || only_if.earlier) {
+        if only_if.nx && (only_if.xx || only_if.gt || only_if.lt) {
             return Err("ERR NX and XX, GT or LT options at the same time are not compatible".into());
         }
-        if only_if.later && only_if.earlier {
+        if only_if.gt && only_if.lt {
             return Err("ERR GT and LT options at the same time are not compatible".into());
         }
         Ok(only_if)
     }
 
-    /// Whether a row that ends then, or never, may get this end. Never is later than any end.
-    pub(super) fn allows(self, current: Option<i64>, end: i64) -> bool {
-        !(self.has_none && current.is_some()
-            || self.has_one && current.is_none()
-            || self.later && current.is_none_or(|current| end <= current)
-            || self.earlier && current.is_some_and(|current| end >= current))
+    /// Whether the expiry may change from `current` to `new`. No expiry counts as infinitely late.
+    pub(super) fn allows(self, current: Option<i64>, new: i64) -> bool {
+        !(self.nx && current.is_some()
+            || self.xx && current.is_none()
+            || self.gt && current.is_none_or(|current| new <= current)
+            || self.lt && current.is_some_and(|current| new >= current))
     }
 }

@@ -1,8 +1,9 @@
-//! What `FLUSHDB` and `FLUSHALL` do within a batch. Outside a transaction the gateway runs them, in as many batches as it takes.
+//! The per-batch parts of `FLUSHDB` and `FLUSHALL`. Outside a transaction, the gateway runs a flush as multiple
+//! batches.
 
 use bytes::Bytes;
 
-use crate::elements::is;
+use crate::elements::is_keyword;
 use crate::layout::{self, shown, stored};
 use crate::reply::Replies;
 use crate::rows::{Done, Read, Rows};
@@ -13,17 +14,17 @@ use crate::strings::SYNTAX;
 pub const DELETE: &str = "weir.delete";
 
 /// Accepts `SYNC` and `ASYNC`, which make no difference.
-pub fn check_options(words: &[Bytes]) -> Done {
-    match &words[1..] {
+pub fn check_options(args: &[Bytes]) -> Done {
+    match &args[1..] {
         [] => Ok(()),
-        [mode] if is(mode, "sync") || is(mode, "async") => Ok(()),
+        [mode] if is_keyword(mode, "sync") || is_keyword(mode, "async") => Ok(()),
         _ => Err(SYNTAX.into()),
     }
 }
 
 /// `FLUSHDB` in a transaction.
-pub(crate) fn flushdb(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    check_options(words)?;
+pub(crate) fn flushdb(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    check_options(args)?;
     if rows.is_in_script() {
         return Err("ERR FLUSHDB and FLUSHALL need the Delete permission, so they are not allowed from scripts".into());
     }
@@ -45,8 +46,8 @@ pub(crate) fn flushdb(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -
 }
 
 /// See [`DELETE`]. A collection's elements are left to the sweeper.
-pub(crate) fn delete(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let key = stored(&words[1], rows.escapes()).into_owned();
+pub(crate) fn delete(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let key = stored(&args[1], rows.escapes()).into_owned();
     let head = Some(layout::head(&key)).filter(|head| rows.takes_collections() && head.len() <= tables::MAX_KEY_BYTES);
     for key in [key].into_iter().chain(head) {
         if rows.read(&key, Read::Along)?.is_some() {

@@ -1,10 +1,11 @@
-//! Patterns of keys: `*`, `?`, `[a-c]`, `[^x]`, and `\` before a byte that is meant as it is.
+//! Glob patterns: `*`, `?`, `[a-c]`, `[^x]`, and `\` to escape a byte.
 
-/// The steps that one command may take, and those that each byte of a text adds.
+/// The step budget of one command. Each byte of matched text adds [`STEPS_PER_BYTE`].
 const MAX_STEPS: usize = if cfg!(test) { 1_000_000 } else { 100_000_000 };
 const STEPS_PER_BYTE: usize = 4;
 
-/// Matches the patterns of one command, in a time that is linear in the texts. Once it is out of steps, nothing matches.
+/// Matches patterns for one command, with a step budget linear in the size of the texts. Once the budget is spent,
+/// nothing matches.
 #[doc(hidden)]
 pub struct Matcher(Option<usize>);
 
@@ -15,7 +16,7 @@ impl Default for Matcher {
 }
 
 impl Matcher {
-    /// The result counts only if [`Matcher::check`] succeeds afterwards.
+    /// The result is valid only if [`Matcher::check`] succeeds afterwards.
     pub fn matches(&mut self, pattern: &[u8], text: &[u8]) -> bool {
         let Some(steps) = &mut self.0 else { return false };
         *steps += STEPS_PER_BYTE * text.len();
@@ -24,7 +25,7 @@ impl Matcher {
         found == Some(true)
     }
 
-    /// Fails if it ran out of steps.
+    /// Fails if the step budget was exhausted.
     pub fn check(&self) -> Result<(), &'static str> {
         self.0
             .map(drop)
@@ -32,77 +33,77 @@ impl Matcher {
     }
 }
 
-/// Whether a text is of a pattern. It takes as many steps as both are long, multiplied, at most.
+/// Whether `text` matches `pattern`. Takes O(pattern × text) time in the worst case.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_within(pattern, text, &mut { usize::MAX }) == Some(true)
 }
 
 /// `None` if the steps run out.
 fn matches_within(mut pattern: &[u8], mut text: &[u8], steps: &mut usize) -> Option<bool> {
-    // Where to go on if the last `*` has to stand for one byte more.
-    let mut again: Option<(&[u8], &[u8])> = None;
+    // The backtracking point: where to resume if the last `*` must match one more byte.
+    let mut backtrack: Option<(&[u8], &[u8])> = None;
     loop {
         *steps = steps.checked_sub(1)?;
         if let [b'*', rest @ ..] = pattern {
-            again = Some((rest, text));
+            backtrack = Some((rest, text));
             pattern = rest;
             continue;
         }
         match (text, pattern) {
             ([], []) => return Some(true),
             ([first, others @ ..], [_, ..]) => {
-                if let Some(rest) = one(pattern, *first, steps) {
+                if let Some(rest) = match_token(pattern, *first, steps) {
                     (pattern, text) = (rest, others);
                     continue;
                 }
             }
             _ => {}
         }
-        match &mut again {
+        match &mut backtrack {
             Some((rest, [_, others @ ..])) => {
                 text = others;
                 pattern = rest;
-                again = Some((pattern, text));
+                backtrack = Some((pattern, text));
             }
             _ => return Some(false),
         }
     }
 }
 
-/// What follows in the pattern if its beginning stands for this byte.
-fn one<'p>(pattern: &'p [u8], byte: u8, steps: &mut usize) -> Option<&'p [u8]> {
+/// If the first token of `pattern` matches `byte`, returns the rest of the pattern.
+fn match_token<'p>(pattern: &'p [u8], byte: u8, steps: &mut usize) -> Option<&'p [u8]> {
     match pattern {
         [b'?', rest @ ..] => Some(rest),
         [b'[', class @ ..] => {
-            let (has_it, rest) = of_class(class, byte);
+            let (matched, rest) = match_class(class, byte);
             *steps = steps.saturating_sub(class.len() - rest.len());
-            has_it.then_some(rest)
+            matched.then_some(rest)
         }
-        [b'\\', meant, rest @ ..] | [meant, rest @ ..] => (*meant == byte).then_some(rest),
+        [b'\\', literal, rest @ ..] | [literal, rest @ ..] => (*literal == byte).then_some(rest),
         [] => None,
     }
 }
 
-fn of_class(class: &[u8], byte: u8) -> (bool, &[u8]) {
-    let (is_not, mut class) = match class {
+fn match_class(class: &[u8], byte: u8) -> (bool, &[u8]) {
+    let (negated, mut class) = match class {
         [b'^', class @ ..] => (true, class),
         class => (false, class),
     };
-    let mut has_it = false;
+    let mut matched = false;
     loop {
         class = match class {
-            [] => return (has_it != is_not, class),
-            [b']', rest @ ..] => return (has_it != is_not, rest),
-            [b'\\', meant, rest @ ..] => {
-                has_it |= *meant == byte;
+            [] => return (matched != negated, class),
+            [b']', rest @ ..] => return (matched != negated, rest),
+            [b'\\', literal, rest @ ..] => {
+                matched |= *literal == byte;
                 rest
             }
             [from, b'-', to, rest @ ..] => {
-                has_it |= (*from.min(to)..=*from.max(to)).contains(&byte);
+                matched |= (*from.min(to)..=*from.max(to)).contains(&byte);
                 rest
             }
-            [meant, rest @ ..] => {
-                has_it |= *meant == byte;
+            [literal, rest @ ..] => {
+                matched |= *literal == byte;
                 rest
             }
         }
@@ -114,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_patterns_that_take_more_than_linear_time_are_refused() {
+    fn rejects_only_superlinear_patterns() {
         let (text, long) = ([b'a'; 16_000], "?".repeat(8_000));
         for (pattern, is_cheap) in [
             ("*b*".to_owned(), true),
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_are_redis_own() {
+    fn follows_redis_glob_syntax() {
         let is = |pattern: &str, text: &str| matches(pattern.as_bytes(), text.as_bytes());
         for (pattern, text) in [
             ("*", ""),

@@ -3,64 +3,64 @@
 use bytes::Bytes;
 
 use crate::collection::{Collection, Kind::Hash, name_of};
-use crate::commands::wrong_number;
-use crate::elements::integer;
+use crate::commands::wrong_arity;
+use crate::elements::parse_int;
 use crate::number::{Sum, sum, whole};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 
-fn set_all(rows: &mut dyn Rows, words: &[Bytes], command: &str) -> Result<i64, Halt> {
-    if !words.len().is_multiple_of(2) {
-        return Err(wrong_number(command));
+fn set_all(rows: &mut dyn Rows, args: &[Bytes], command: &str) -> Result<i64, Halt> {
+    if !args.len().is_multiple_of(2) {
+        return Err(wrong_arity(command));
     }
-    let (mut hash, mut added) = (Collection::open(rows, &words[1], Hash)?, 0);
-    for pair in words[2..].chunks_exact(2) {
+    let (mut hash, mut added) = (Collection::open(rows, &args[1], Hash)?, 0);
+    for pair in args[2..].chunks_exact(2) {
         added += i64::from(hash.set(rows, &pair[0], &pair[1])?);
     }
     hash.save(rows).map(|()| added)
 }
 
-pub(crate) fn hset(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_all(rows, words, "hset").map(|added| out.number(added))
+pub(crate) fn hset(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    set_all(rows, args, "hset").map(|added| out.number(added))
 }
 
-pub(crate) fn hmset(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_all(rows, words, "hmset").map(|_| out.ok())
+pub(crate) fn hmset(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    set_all(rows, args, "hmset").map(|_| out.ok())
 }
 
-pub(crate) fn hsetnx(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let mut hash = Collection::open(rows, &words[1], Hash)?;
-    let is_new = hash.get(rows, &words[2])?.is_none() && hash.set(rows, &words[2], &words[3])?;
+pub(crate) fn hsetnx(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let mut hash = Collection::open(rows, &args[1], Hash)?;
+    let is_new = hash.get(rows, &args[2])?.is_none() && hash.set(rows, &args[2], &args[3])?;
     out.number(i64::from(is_new));
     hash.save(rows)
 }
 
-pub(crate) fn hget(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let mut hash = Collection::open(rows, &words[1], Hash)?;
-    for field in &words[2..] {
+pub(crate) fn hget(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let mut hash = Collection::open(rows, &args[1], Hash)?;
+    for field in &args[2..] {
         out.bulk_or_null(hash.get(rows, field)?.as_ref().map(|(_, value)| &**value));
     }
     Ok(())
 }
 
-pub(crate) fn hmget(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    out.array(words.len() - 2);
-    hget(rows, words, out)
+pub(crate) fn hmget(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    out.array(args.len() - 2);
+    hget(rows, args, out)
 }
 
-pub(crate) fn hstrlen(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let found = Collection::open(rows, &words[1], Hash)?.get(rows, &words[2])?;
+pub(crate) fn hstrlen(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let found = Collection::open(rows, &args[1], Hash)?.get(rows, &args[2])?;
     out.number(found.map_or(0, |(_, value)| value.len() as i64));
     Ok(())
 }
 
 /// `HGETALL`, `HKEYS`, `HVALS`.
-pub(crate) fn all<const FIELDS: bool, const VALUES: bool>(
+pub(crate) fn get_all<const FIELDS: bool, const VALUES: bool>(
     rows: &mut dyn Rows,
-    words: &[Bytes],
+    args: &[Bytes],
     out: &mut Replies,
 ) -> Done {
-    let mut hash = Collection::open(rows, &words[1], Hash)?;
+    let mut hash = Collection::open(rows, &args[1], Hash)?;
     let entries = hash.entries(rows, 0..hash.len())?;
     match FIELDS && VALUES {
         true => out.map(entries.len()),
@@ -77,28 +77,28 @@ pub(crate) fn all<const FIELDS: bool, const VALUES: bool>(
     Ok(())
 }
 
-pub(crate) fn hincrby(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let by = integer(&words[3])?;
-    let mut hash = Collection::open(rows, &words[1], Hash)?;
-    let before = hash.get(rows, &words[2])?.map_or(Some(0), |(_, value)| whole(&value));
+pub(crate) fn hincrby(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let by = parse_int(&args[3])?;
+    let mut hash = Collection::open(rows, &args[1], Hash)?;
+    let before = hash.get(rows, &args[2])?.map_or(Some(0), |(_, value)| whole(&value));
     let sum = before.ok_or("ERR hash value is not an integer")?.checked_add(by);
     let sum = sum.ok_or("ERR increment or decrement would overflow")?;
-    hash.set(rows, &words[2], sum.to_string().as_bytes())?;
+    hash.set(rows, &args[2], sum.to_string().as_bytes())?;
     out.number(sum);
     hash.save(rows)
 }
 
-pub(crate) fn hincrbyfloat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    if sum(b"0", &words[3]).ok_or("ERR value is not a valid float")? == Sum::NoNumber {
+pub(crate) fn hincrbyfloat(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    if sum(b"0", &args[3]).ok_or("ERR value is not a valid float")? == Sum::NoNumber {
         return Err("ERR value is NaN or Infinity".into());
     }
-    let mut hash = Collection::open(rows, &words[1], Hash)?;
-    let before = hash.get(rows, &words[2])?;
+    let mut hash = Collection::open(rows, &args[1], Hash)?;
+    let before = hash.get(rows, &args[2])?;
     let before = before.map_or(Bytes::from_static(b"0"), |(_, value)| value);
-    let Sum::Is(sum) = sum(&before, &words[3]).ok_or("ERR hash value is not a float")? else {
+    let Sum::Is(sum) = sum(&before, &args[3]).ok_or("ERR hash value is not a float")? else {
         return Err("ERR increment would produce NaN or Infinity".into());
     };
-    hash.set(rows, &words[2], sum.as_bytes())?;
+    hash.set(rows, &args[2], sum.as_bytes())?;
     out.bulk(sum.as_bytes());
     hash.save(rows)
 }

@@ -1,40 +1,42 @@
 //! The order in which an import writes the records of collections, one by one, while clients use the table.
 //!
-//! Invariant: at no point does a collection look abandoned, and one that has a head has all its elements. Until the head is written, the
-//! owner record points to itself. That is not a valid head in this release, so the sweeper leaves the collection alone.
+//! Invariant: a collection never looks orphaned, and a collection with a head record has all its elements. Until the
+//! head is written, the owner record points to itself. That is not a valid head in this release, so the sweeper skips
+//! the collection.
 
 use bytes::Bytes;
 
-use crate::collection::id_in;
+use crate::collection::collection_id;
 use crate::layout::{is_head, owner, part_of};
 
-/// One time through all records.
+/// One pass over all imported records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pass {
-    /// For each collection an owner that keeps the sweeper away.
+    /// Writes a placeholder owner record per collection, which protects it from the sweeper.
     Holds,
-    /// Elements, pages, and all that is no collection.
+    /// Writes elements, pages, and records that belong to no collection.
     Others,
-    /// Each head, with its true owner behind it.
+    /// Writes each head record, followed by its final owner record.
     Heads,
 }
 
-/// What a pass writes for a record.
+/// The writes that a pass makes for one imported record.
 #[derive(Debug, Default)]
 pub struct Written {
-    /// The record itself.
+    /// Whether to write the record itself.
     pub itself: bool,
-    /// Then this key and value, which never ends.
+    /// The key and value of an owner record to write afterwards, without expiry.
     pub owner: Option<(Bytes, Bytes)>,
 }
 
 impl Pass {
-    /// In their order.
+    /// All passes, in execution order.
     pub const ALL: [Pass; 3] = [Pass::Holds, Pass::Others, Pass::Heads];
 
-    /// What it writes for a record. Owners are made of heads: one without a head would only be swept.
+    /// Returns this pass's writes for a record. Owner records are derived from heads, because an owner without a head
+    /// would only be swept.
     pub fn writes(self, key: &[u8], value: &[u8]) -> Written {
-        let of_head = id_in(value).filter(|_| is_head(key) && part_of(key).is_none());
+        let of_head = collection_id(value).filter(|_| is_head(key) && part_of(key).is_none());
         let (itself, owner) = match (self, of_head.as_ref().map(owner)) {
             (Pass::Holds, Some(owner)) => (false, Some((owner.clone(), owner))),
             (Pass::Heads, Some(owner)) => (true, Some((owner, Bytes::copy_from_slice(key)))),

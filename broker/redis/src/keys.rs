@@ -1,18 +1,18 @@
-//! Commands on keys, whatever their values are.
+//! Commands that apply to keys of any type.
 
 use bytes::Bytes;
 
 use super::collection::{Collection, type_name};
-use super::elements::is;
-use super::expiry::{OnlyIf, Unit};
+use super::elements::is_keyword;
+use super::expiry::{ExpireCondition, Unit};
 use super::reply::Replies;
-use super::rows::{Done, Found, Read, Rows};
+use super::rows::{Done, KeyRecord, Read, Rows};
 use super::strings::SYNTAX;
-use super::subscriptions::LONGEST_CHANNEL;
+use super::subscriptions::MAX_CHANNEL_BYTES;
 
-pub(super) fn del(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn del(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let mut deleted = 0;
-    for key in &words[1..] {
+    for key in &args[1..] {
         if rows.find(key, Read::Rests)?.is_some() {
             rows.write(key, None, None)?;
             deleted += 1;
@@ -22,27 +22,27 @@ pub(super) fn del(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Do
     Ok(())
 }
 
-pub(super) fn exists(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn exists(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let mut found = 0;
-    for key in &words[1..] {
+    for key in &args[1..] {
         found += i64::from(rows.find(key, Read::Told)?.is_some());
     }
     out.number(found);
     Ok(())
 }
 
-pub(super) fn kind(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    out.simple(match rows.find(&words[1], Read::Told)? {
-        Some(Found::String(_)) => "string",
-        Some(Found::Head(head)) => type_name(&head.value),
+pub(super) fn key_type(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    out.simple(match rows.find(&args[1], Read::Told)? {
+        Some(KeyRecord::String(_)) => "string",
+        Some(KeyRecord::Head(head)) => type_name(&head.value),
         None => "none",
     });
     Ok(())
 }
 
-/// `RENAME`, and `RENAMENX`, which replaces nothing.
-pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (from, to) = (&words[1], &words[2]);
+/// `RENAME`, or `RENAMENX` if `REPLACES` is false.
+pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let (from, to) = (&args[1], &args[2]);
     let found = rows.find(from, Read::Rests)?.ok_or("ERR no such key")?;
     let is_taken = rows.find(to, Read::Rests)?.is_some();
     match REPLACES {
@@ -53,11 +53,11 @@ pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, words: &[Bytes],
         return Ok(());
     }
     match found {
-        Found::String(row) => {
+        KeyRecord::String(row) => {
             rows.write(from, None, None)?;
             rows.write(to, Some(row.value), row.ends_ms)
         }
-        Found::Head(head) => {
+        KeyRecord::Head(head) => {
             if is_taken {
                 rows.write(to, None, None)?;
             }
@@ -66,12 +66,12 @@ pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, words: &[Bytes],
     }
 }
 
-pub(super) fn copy(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (from, to, mut replaces) = (&words[1], &words[2], false);
-    for (place, option) in words.iter().enumerate().skip(3) {
+pub(super) fn copy(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let (from, to, mut replaces) = (&args[1], &args[2], false);
+    for (index, option) in args.iter().enumerate().skip(3) {
         match option {
-            _ if is(option, "replace") => replaces = true,
-            _ if is(option, "db") && place + 1 < words.len() => {
+            _ if is_keyword(option, "replace") => replaces = true,
+            _ if is_keyword(option, "db") && index + 1 < args.len() => {
                 return Err("ERR COPY with DB is not supported: each database is a separate topic".into());
             }
             _ => return Err(SYNTAX.into()),
@@ -84,8 +84,8 @@ pub(super) fn copy(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
     let found = found.filter(|_| replaces || !is_taken);
     out.number(i64::from(found.is_some()));
     match found {
-        Some(Found::String(row)) => rows.write(to, Some(row.value), row.ends_ms),
-        Some(Found::Head(head)) => {
+        Some(KeyRecord::String(row)) => rows.write(to, Some(row.value), row.ends_ms),
+        Some(KeyRecord::Head(head)) => {
             if is_taken {
                 rows.write(to, None, None)?;
             }
@@ -95,50 +95,50 @@ pub(super) fn copy(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
     }
 }
 
-/// `PUBLISH`: its channel is no key, but it is done with the writes around it.
-pub(super) fn publish(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    if words[1].len() > LONGEST_CHANNEL {
+/// `PUBLISH`. It has no key, but runs in the same batch as the surrounding writes.
+pub(super) fn publish(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    if args[1].len() > MAX_CHANNEL_BYTES {
         return Err("ERR channel name exceeds 1 KiB".into());
     }
-    rows.publish(&words[1], &words[2])
+    rows.publish(&args[1], &args[2])
         .map(|listeners| out.number(listeners as i64))
 }
 
-/// Gives what a key has another end, or none.
-fn write_end(rows: &mut dyn Rows, key: &Bytes, found: Found, ends_ms: Option<i64>) -> Done {
+/// Rewrites a key's string or head record with a new expiry, or with none.
+fn write_expiry(rows: &mut dyn Rows, key: &Bytes, found: KeyRecord, expires_ms: Option<i64>) -> Done {
     match found {
-        Found::String(row) => rows.write(key, Some(row.value), ends_ms),
-        Found::Head(head) => rows.put(&head.key, Some(head.value), ends_ms),
+        KeyRecord::String(row) => rows.write(key, Some(row.value), expires_ms),
+        KeyRecord::Head(head) => rows.put(&head.key, Some(head.value), expires_ms),
     }
 }
 
-pub(super) fn expire(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_end(rows, words, out, Unit::EX, "expire")
+pub(super) fn expire(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    set_expiry(rows, args, out, Unit::EX, "expire")
 }
 
-pub(super) fn pexpire(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_end(rows, words, out, Unit::PX, "pexpire")
+pub(super) fn pexpire(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    set_expiry(rows, args, out, Unit::PX, "pexpire")
 }
 
-pub(super) fn expireat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_end(rows, words, out, Unit::EXAT, "expireat")
+pub(super) fn expireat(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    set_expiry(rows, args, out, Unit::EXAT, "expireat")
 }
 
-pub(super) fn pexpireat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_end(rows, words, out, Unit::PXAT, "pexpireat")
+pub(super) fn pexpireat(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    set_expiry(rows, args, out, Unit::PXAT, "pexpireat")
 }
 
-fn set_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, unit: Unit, command: &str) -> Done {
-    let key = &words[1];
-    let only_if = OnlyIf::read(&words[3..])?;
-    let end = unit.end(&words[2], rows.now_ms(), command)?;
+fn set_expiry(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, unit: Unit, command: &str) -> Done {
+    let key = &args[1];
+    let only_if = ExpireCondition::parse(&args[3..])?;
+    let expiry = unit.parse_expiry(&args[2], rows.now_ms(), command)?;
     let row = rows
         .find(key, Read::Rests)?
-        .filter(|row| only_if.allows(row.ends_ms(), end));
+        .filter(|row| only_if.allows(row.expires_ms(), expiry));
     let is_set = row.is_some();
     if let Some(row) = row {
-        match end > rows.now_ms() {
-            true => write_end(rows, key, row, Some(end))?,
+        match expiry > rows.now_ms() {
+            true => write_expiry(rows, key, row, Some(expiry))?,
             false => rows.write(key, None, None)?,
         }
     }
@@ -146,42 +146,44 @@ fn set_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, unit: Unit, 
     Ok(())
 }
 
-pub(super) fn persist(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let row = rows.find(&words[1], Read::Rests)?.filter(|row| row.ends_ms().is_some());
+pub(super) fn persist(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let row = rows
+        .find(&args[1], Read::Rests)?
+        .filter(|row| row.expires_ms().is_some());
     out.number(i64::from(row.is_some()));
     match row {
-        Some(row) => write_end(rows, &words[1], row, None),
+        Some(row) => write_expiry(rows, &args[1], row, None),
         None => Ok(()),
     }
 }
 
-pub(super) fn ttl(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn ttl(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let now = rows.now_ms();
-    tell_end(rows, words, out, |end| in_seconds(end - now))
+    reply_expiry(rows, args, out, |expiry| round_to_seconds(expiry - now))
 }
 
-pub(super) fn pttl(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn pttl(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let now = rows.now_ms();
-    tell_end(rows, words, out, |end| end - now)
+    reply_expiry(rows, args, out, |expiry| expiry - now)
 }
 
-pub(super) fn expiretime(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    tell_end(rows, words, out, in_seconds)
+pub(super) fn expiretime(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    reply_expiry(rows, args, out, round_to_seconds)
 }
 
-pub(super) fn pexpiretime(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    tell_end(rows, words, out, |end| end)
+pub(super) fn pexpiretime(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    reply_expiry(rows, args, out, |expiry| expiry)
 }
 
-fn in_seconds(ms: i64) -> i64 {
+fn round_to_seconds(ms: i64) -> i64 {
     ms.saturating_add(500) / 1_000
 }
 
-fn tell_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, tell: impl Fn(i64) -> i64) -> Done {
-    let row = rows.find(&words[1], Read::Told)?;
+fn reply_expiry(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, convert: impl Fn(i64) -> i64) -> Done {
+    let row = rows.find(&args[1], Read::Told)?;
     out.number(match row {
         None => -2,
-        Some(row) => row.ends_ms().map_or(-1, |end| tell(end).max(0)),
+        Some(row) => row.expires_ms().map_or(-1, |expiry| convert(expiry).max(0)),
     });
     Ok(())
 }

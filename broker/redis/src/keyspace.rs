@@ -4,17 +4,18 @@ use bytes::Bytes;
 
 use crate::collection::type_name;
 use crate::commands::{KeyspaceCommand, OnRows};
-use crate::elements::is;
+use crate::elements::is_keyword;
 use crate::glob::Matcher;
 use crate::layout::shown;
 use crate::reply::Replies;
-use crate::rows::{Done, Found, Halt, Read, Rows};
+use crate::rows::{Done, Halt, KeyRecord, Read, Rows};
 use crate::scan::{LARGEST_PAGE, Scan};
 
-/// `RANDOMKEY` chooses among about this many keys. They are the first in hash order, because a cursor cannot be made up.
-const SAMPLE: usize = 10_000;
+/// `RANDOMKEY` picks from about this many keys. They are the first in hash order, because a scan cannot start at a
+/// random cursor.
+const RANDOM_KEY_SAMPLE: usize = 10_000;
 
-/// The implementation of a command for a batch.
+/// The handler that runs a keyspace command inside a batch.
 pub fn handler(command: KeyspaceCommand) -> OnRows {
     match command {
         KeyspaceCommand::Scan => scan,
@@ -23,7 +24,7 @@ pub fn handler(command: KeyspaceCommand) -> OnRows {
     }
 }
 
-/// A page of keys as clients know them, and the next cursor.
+/// Returns a page of client-visible keys and the next cursor.
 fn page(rows: &mut dyn Rows, cursor: u64, count: usize) -> Result<(Vec<Bytes>, u64), Halt> {
     let (page, escapes) = (rows.keys(cursor, count)?, rows.escapes());
     Ok((
@@ -44,11 +45,11 @@ fn each_page(rows: &mut dyn Rows, mut visit: impl FnMut(Vec<Bytes>) -> bool) -> 
     }
 }
 
-fn keys(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+fn keys(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let (mut found, mut count) = (Replies::default(), 0);
     let (mut matcher, mut checked) = (Matcher::default(), Ok(()));
     each_page(rows, |keys| {
-        for key in keys.iter().filter(|key| matcher.matches(&words[1], key)) {
+        for key in keys.iter().filter(|key| matcher.matches(&args[1], key)) {
             found.bulk(key);
             count += 1;
         }
@@ -71,19 +72,19 @@ fn size(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
     Ok(())
 }
 
-fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let asked = Scan::read(&words[1..])?;
-    let (listed, next) = page(rows, asked.cursor, asked.count)?;
+fn scan(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let request = Scan::read(&args[1..])?;
+    let (listed, next) = page(rows, request.cursor, request.count)?;
     let (mut keys, mut matcher) = (Vec::new(), Matcher::default());
     for key in listed
         .into_iter()
-        .filter(|key| asked.pattern.as_ref().is_none_or(|it| matcher.matches(it, key)))
+        .filter(|key| request.pattern.as_ref().is_none_or(|it| matcher.matches(it, key)))
     {
-        let has_type = match &asked.kind {
+        let has_type = match &request.kind {
             None => true,
             Some(kind) => match rows.find(&key, Read::Told)? {
-                Some(Found::String(_)) => is(kind, "string"),
-                Some(Found::Head(head)) => is(kind, type_name(&head.value)),
+                Some(KeyRecord::String(_)) => is_keyword(kind, "string"),
+                Some(KeyRecord::Head(head)) => is_keyword(kind, type_name(&head.value)),
                 None => false,
             },
         };
@@ -102,10 +103,10 @@ pub(crate) fn random_key(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) ->
     each_page(rows, |mut keys| {
         seen += keys.len();
         if !keys.is_empty() {
-            let place = rand::random_range(0..seen);
-            chosen = (place < keys.len()).then(|| keys.swap_remove(place)).or(chosen.take());
+            let index = rand::random_range(0..seen);
+            chosen = (index < keys.len()).then(|| keys.swap_remove(index)).or(chosen.take());
         }
-        seen < SAMPLE
+        seen < RANDOM_KEY_SAMPLE
     })?;
     out.bulk_or_null(chosen.as_deref());
     Ok(())

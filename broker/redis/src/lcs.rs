@@ -2,32 +2,32 @@
 
 use bytes::Bytes;
 
-use crate::elements::{integer, is};
+use crate::elements::{is_keyword, parse_int};
 use crate::memory::Charge;
 use crate::reply::Replies;
-use crate::rows::{Done, Found, Halt, Read, Rows};
+use crate::rows::{Done, Halt, KeyRecord, Read, Rows};
 use crate::strings::SYNTAX;
 
 /// Redis' default limit for the product of the lengths. The shorter length therefore fits into 16 bits.
 const MAX_CELLS: usize = 128 << 20;
 
-/// Consecutive bytes of the subsequence: where they start in each string, and how many they are.
+/// A contiguous match: its start in each string, and its length.
 struct Run {
     first: usize,
     second: usize,
     len: usize,
 }
 
-pub(crate) fn lcs(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (first, second) = (string(rows, &words[1])?, string(rows, &words[2])?);
+pub(crate) fn lcs(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let (first, second) = (string(rows, &args[1])?, string(rows, &args[2])?);
     let (mut gives_len, mut gives_runs, mut gives_run_len, mut shortest) = (false, false, false, 0);
-    let mut options = words[3..].iter();
+    let mut options = args[3..].iter();
     while let Some(option) = options.next() {
         match option {
-            _ if is(option, "len") => gives_len = true,
-            _ if is(option, "idx") => gives_runs = true,
-            _ if is(option, "withmatchlen") => gives_run_len = true,
-            _ if is(option, "minmatchlen") => shortest = integer(options.next().ok_or(SYNTAX)?)?,
+            _ if is_keyword(option, "len") => gives_len = true,
+            _ if is_keyword(option, "idx") => gives_runs = true,
+            _ if is_keyword(option, "withmatchlen") => gives_run_len = true,
+            _ if is_keyword(option, "minmatchlen") => shortest = parse_int(options.next().ok_or(SYNTAX)?)?,
             _ => return Err(SYNTAX.into()),
         }
     }
@@ -73,8 +73,8 @@ impl Run {
 
 fn string(rows: &mut dyn Rows, key: &Bytes) -> Result<Bytes, Halt> {
     match rows.find(key, Read::Rests)? {
-        Some(Found::String(row)) => Ok(row.value),
-        Some(Found::Head(_)) => Err("ERR The specified keys must contain string values".into()),
+        Some(KeyRecord::String(row)) => Ok(row.value),
+        Some(KeyRecord::Head(_)) => Err("ERR The specified keys must contain string values".into()),
         None => Ok(Bytes::new()),
     }
 }

@@ -1,7 +1,8 @@
-//! What Redis' commands do: each is a decision on the [`rows`] that it sees, and knows nothing of connections, nodes or disks.
+//! Redis commands, implemented as functions over [`rows`], independent of connections, nodes and disks.
 //!
-//! [`commands`] lists them. Strings are rows; all other types are a [`collection`], whose records [`layout`] names. [`lua`] runs scripts,
-//! and the [`subscriptions`] knows who waits for messages and elements.
+//! [`commands`] has the command table. A string is one row; every other type is a [`collection`], whose record keys
+//! [`layout`] defines. [`lua`] runs scripts, [`subscriptions`] tracks Pub/Sub subscribers, and [`waiters`] tracks
+//! blocked clients.
 
 pub mod batch_rows;
 mod bitfield;
@@ -45,5 +46,5 @@ mod tests;
 pub mod waiters;
 mod write_buffer;
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use {batch_rows as of_turn, import_order as arrival, server_commands as talk, subscriptions as hub};

@@ -3,12 +3,12 @@
 use num_bigint::{BigInt, BigUint, Sign};
 
 const PRECISION: u64 = 64;
-/// The values of the smallest and the highest bit that a number can have, as powers of two.
+/// The binary exponent of the lowest representable bit.
 const MIN_EXPONENT: i64 = -16_445;
 const MAX_EXPONENT: i64 = 16_383;
-/// Redis reads no longer text.
+/// Redis rejects longer input.
 const MAX_TEXT: usize = 5 * 1024 - 1;
-/// With a larger exponent in its text, a number other than zero is out of range.
+/// A non-zero literal with a larger exponent is out of range.
 const MAX_POWER: i64 = 40_000;
 const DECIMALS: usize = 17;
 
@@ -95,7 +95,7 @@ impl LongDouble {
         )
     }
 
-    /// The number without exponent and trailing zeros. `None` for infinity.
+    /// Formats the number without an exponent or trailing zeros. `None` for infinity.
     pub(crate) fn text(&self) -> Option<String> {
         let LongDouble::Finite { significand, exponent } = self else {
             return None;

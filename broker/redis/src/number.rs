@@ -2,7 +2,7 @@
 
 use crate::long_double::LongDouble;
 
-/// A whole number of 64 bits in its only form: no sign but `-`, no zeroes before it, nothing around it.
+/// Parses an `i64` in canonical form: no `+`, leading zeros or whitespace.
 pub fn whole(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
@@ -16,7 +16,7 @@ pub fn whole(text: &[u8]) -> Option<i64> {
     let mut number = 0_i64;
     for digit in digits {
         let digit = i64::from(digit.is_ascii_digit().then(|| digit - b'0')?);
-        // Towards the sign, for the least number has no counterpart.
+        // Accumulates negative numbers downwards, because `i64::MIN` has no positive counterpart.
         number = number.checked_mul(10)?;
         number = if is_negative {
             number.checked_sub(digit)?
@@ -27,12 +27,12 @@ pub fn whole(text: &[u8]) -> Option<i64> {
     Some(number)
 }
 
-/// What `INCRBYFLOAT` makes of two numbers.
+/// The result of an `INCRBYFLOAT` addition.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Sum {
-    /// Their sum, as text.
+    /// The formatted sum.
     Is(String),
-    /// It would be infinite, or no number.
+    /// The sum is infinite or NaN.
     NoNumber,
 }
 
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_numbers_have_one_form() {
+    fn parses_only_canonical_integers() {
         for number in [0, 1, -1, 10, i64::MAX, i64::MIN, -100] {
             assert_eq!(whole(number.to_string().as_bytes()), Some(number));
         }
@@ -98,7 +98,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(one in "[-+0-9.eE]{0,60}", other in "[-+0-9.eE]{0,12}") {
+        fn sum_never_panics(one in "[-+0-9.eE]{0,60}", other in "[-+0-9.eE]{0,12}") {
             let _ = sum(one.as_bytes(), other.as_bytes());
         }
     }

@@ -1,4 +1,4 @@
-//! Answers, as version 2 or 3 of the protocol writes them.
+//! Encodes replies in RESP2 or RESP3.
 
 use std::borrow::Cow;
 
@@ -6,37 +6,37 @@ use crate::memory::{Charge, OUT_OF_MEMORY, SMALL, is_exhausted};
 use crate::rows::Done;
 use crate::score;
 
-/// The most bytes of the answer to one command.
+/// Maximum size of the reply to one command.
 pub const MAX_BYTES: usize = 32 << 20;
-// Released name.
+// Alias kept for API compatibility.
 pub use MAX_BYTES as MOST_BYTES;
 
-/// Answers that are to be sent.
+/// A buffer of encoded replies.
 #[derive(Debug, Default)]
 pub struct Replies {
     bytes: Vec<u8>,
     charge: Charge,
-    /// Version 3, which has maps, nulls and numbers with a point.
+    /// Whether to encode RESP3, which adds maps, nulls and doubles.
     pub is_3: bool,
 }
 
 impl Replies {
-    /// What there is to send.
+    /// The encoded replies.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// How many bytes there are.
+    /// The size of the buffer in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Whether there are none.
+    /// Whether the buffer is empty.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Refuses an answer, from `begin` on, that is too long, or for which there is no memory.
+    /// Fails if the reply that starts at byte `begin` is too large or exceeds the memory budget.
     pub fn check_length(&self, begin: usize) -> Done {
         self.charge.set(self.len());
         match self.len() - begin {
@@ -46,7 +46,7 @@ impl Replies {
         }
     }
 
-    /// Forgets all behind a place.
+    /// Discards everything after the first `len` bytes.
     pub fn truncate(&mut self, len: usize) {
         let removed = self.len().saturating_sub(len);
         self.bytes.truncate(len);
@@ -56,82 +56,82 @@ impl Replies {
         self.charge.set(self.len());
     }
 
-    /// Has been sent. A buffer that was large is given back.
+    /// Empties the buffer, and frees it if it has grown large.
     pub fn clear(&mut self) {
-        const KEPT: usize = 64 << 10;
+        const MAX_RETAINED_BYTES: usize = 64 << 10;
         self.charge.set(0);
-        match self.bytes.capacity() > KEPT {
+        match self.bytes.capacity() > MAX_RETAINED_BYTES {
             true => self.bytes = Vec::new(),
             false => self.bytes.clear(),
         }
     }
 
-    /// Puts others in the place of some: `with` is in the form of answers.
-    pub fn replace(&mut self, place: std::ops::Range<usize>, with: &[u8]) {
-        self.bytes.splice(place, with.iter().copied());
+    /// Replaces a byte range with already encoded replies.
+    pub fn replace(&mut self, range: std::ops::Range<usize>, with: &[u8]) {
+        self.bytes.splice(range, with.iter().copied());
     }
 
-    /// Puts an answer behind the others that has its form.
-    pub fn append(&mut self, answer: &[u8]) {
-        self.bytes.extend_from_slice(answer);
+    /// Appends an already encoded reply.
+    pub fn append(&mut self, reply: &[u8]) {
+        self.bytes.extend_from_slice(reply);
         self.charge.set(self.len());
     }
 
-    /// `+OK`.
+    /// Appends `+OK`.
     pub fn ok(&mut self) {
         self.bytes.extend_from_slice(b"+OK\r\n");
     }
 
-    /// A word of the protocol.
+    /// Appends a simple string.
     pub fn simple(&mut self, text: &str) {
-        self.line(b'+', text.as_bytes());
+        self.write_line(b'+', text.as_bytes());
     }
 
-    /// An error: its first word is for programs, the rest for people.
+    /// Appends an error. The first word of `text` is the error code.
     pub fn error(&mut self, text: &str) {
         let text: Cow<'_, str> = match text.contains(['\r', '\n']) {
             true => text.replace(['\r', '\n'], " ").into(),
             false => text.into(),
         };
-        self.line(b'-', text.as_bytes());
+        self.write_line(b'-', text.as_bytes());
     }
 
-    /// A whole number.
+    /// Appends an integer.
     pub fn number(&mut self, number: i64) {
-        self.head(b':', number);
+        self.write_header(b':', number);
     }
 
-    /// Bytes.
+    /// Appends a bulk string.
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.head(b'$', bytes.len() as i64);
+        self.write_header(b'$', bytes.len() as i64);
         self.bytes.extend_from_slice(bytes);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    /// Text that a client may show as it is.
+    /// Appends a verbatim string, or a bulk string in RESP2.
     pub fn verbatim(&mut self, text: &str) {
         if !self.is_3 {
             return self.bulk(text.as_bytes());
         }
-        self.head(b'=', text.len() as i64 + 4);
+        self.write_header(b'=', text.len() as i64 + 4);
         self.bytes.extend_from_slice(b"txt:");
         self.bytes.extend_from_slice(text.as_bytes());
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    /// Nothing.
+    /// Appends a null.
     pub fn null(&mut self) {
         self.bytes
             .extend_from_slice(if self.is_3 { b"_\r\n" } else { b"$-1\r\n" });
     }
 
-    /// Nothing, where else there is an array.
+    /// Appends a null array.
     pub fn null_array(&mut self) {
         self.bytes
             .extend_from_slice(if self.is_3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
-    /// Bytes, or nothing.
+    /// Appends a bulk string, or a null for `None`.
     pub fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
         match bytes {
             Some(bytes) => self.bulk(bytes),
@@ -139,30 +139,30 @@ impl Replies {
         }
     }
 
-    /// So many answers follow that belong together.
+    /// Starts an array of `len` elements.
     pub fn array(&mut self, len: usize) {
-        self.head(b'*', len as i64);
+        self.write_header(b'*', len as i64);
     }
 
-    /// So many follow, in no order.
+    /// Starts a set of `len` elements, or an array in RESP2.
     pub fn set(&mut self, len: usize) {
-        self.head(if self.is_3 { b'~' } else { b'*' }, len as i64);
+        self.write_header(if self.is_3 { b'~' } else { b'*' }, len as i64);
     }
 
-    /// So many names follow, each with its value.
+    /// Starts a map of `len` pairs, or a flat array in RESP2.
     pub fn map(&mut self, len: usize) {
         match self.is_3 {
-            true => self.head(b'%', len as i64),
-            false => self.head(b'*', 2 * len as i64),
+            true => self.write_header(b'%', len as i64),
+            false => self.write_header(b'*', 2 * len as i64),
         }
     }
 
-    /// So many follow of what nobody has asked for.
+    /// Starts an out-of-band push message of `len` elements, or an array in RESP2.
     pub fn push(&mut self, len: usize) {
-        self.head(if self.is_3 { b'>' } else { b'*' }, len as i64);
+        self.write_header(if self.is_3 { b'>' } else { b'*' }, len as i64);
     }
 
-    /// So many names follow, each behind [`Replies::pair`], and with a value if they `are_pairs`.
+    /// Starts an array of `len` members, with values if `are_pairs`. Call [`Replies::pair`] before each member.
     pub(crate) fn pairs(&mut self, len: usize, are_pairs: bool) {
         self.array(if are_pairs && !self.is_3 { 2 * len } else { len });
     }
@@ -173,23 +173,23 @@ impl Replies {
         }
     }
 
-    /// A number with a point.
+    /// Appends a double, or a bulk string in RESP2.
     pub(crate) fn score(&mut self, score: f64) {
         match self.is_3 {
-            true => self.line(b',', score::text(score).as_bytes()),
-            false => self.bulk(score::text(score).as_bytes()),
+            true => self.write_line(b',', score::format(score).as_bytes()),
+            false => self.bulk(score::format(score).as_bytes()),
         }
     }
 
-    fn line(&mut self, sign: u8, text: &[u8]) {
-        self.bytes.push(sign);
+    fn write_line(&mut self, prefix: u8, text: &[u8]) {
+        self.bytes.push(prefix);
         self.bytes.extend_from_slice(text);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    fn head(&mut self, sign: u8, number: i64) {
-        self.bytes.push(sign);
-        // Most numbers are short.
+    fn write_header(&mut self, prefix: u8, number: i64) {
+        self.bytes.push(prefix);
+        // Fast path for single digits.
         if let Ok(digit @ 0..=9) = u8::try_from(number) {
             self.bytes.extend_from_slice(&[b'0' + digit, b'\r', b'\n']);
             return;
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_differ_in_maps_and_nulls() {
+    fn encodes_resp2_and_resp3() {
         let write = |is_3| {
             let mut replies = Replies {
                 is_3,

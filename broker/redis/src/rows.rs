@@ -1,4 +1,4 @@
-//! What commands see of a database: its rows, read and written in turn.
+//! The interface through which commands read and write a database's rows.
 
 use std::borrow::Cow;
 use std::time::Instant;
@@ -18,15 +18,15 @@ pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding t
 pub(crate) const CANNOT_LIST: &str =
     "ERR in a script or transaction, KEYS, SCAN, DBSIZE and RANDOMKEY require a table with one partition";
 
-/// What has become of a command.
+/// The result of a command handler.
 pub type Done = Result<(), Halt>;
 
-/// Why a command has no answer of its own.
+/// Why a command stopped without writing its reply.
 #[derive(Debug, PartialEq)]
 pub enum Halt {
-    /// It cannot be done: the client is told this.
+    /// The command failed, and the client gets this error.
     Error(Cow<'static, str>),
-    /// It is to be tried again when something else was done.
+    /// The command must be retried in another batch.
     Pause(BatchPause),
 }
 
@@ -39,7 +39,7 @@ impl From<&'static str> for Halt {
 impl From<BatchPause> for Halt {
     fn from(pause: BatchPause) -> Self {
         match pause {
-            // Another node is to be asked.
+            // The command must be routed to another node.
             BatchPause::Refused(Error::Elsewhere(_)) => Halt::Pause(pause),
             BatchPause::Refused(error) => Halt::Error(told(&error).into()),
             pause => Halt::Pause(pause),
@@ -47,51 +47,51 @@ impl From<BatchPause> for Halt {
     }
 }
 
-/// An error of the table as clients are told it.
+/// Formats a table error as a Redis error message, with its error code.
 pub fn told(error: &Error) -> String {
-    let word = match error {
+    let code = match error {
         Error::Full(_) => "OOM",
         _ => "ERR",
     };
-    format!("{word} {error}")
+    format!("{code} {error}")
 }
 
-/// What a record is read for.
+/// Whether a read takes part in conflict detection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Read {
-    /// The client is told of it, and of nothing that has to agree with it.
+    /// A read that is only returned to the client, and need not be consistent with other reads.
     Told,
-    /// All is done again if it has changed when the turn is decided on.
+    /// A read that joins the read set: the batch is retried if the record changes before the commit.
     Rests,
-    /// It changes only with one that the turn rests on.
+    /// An untracked read of a record that only changes together with a record in the read set.
     Along,
 }
 
-/// The records of a database, by the keys that they have in the topic.
+/// A database's records, addressed by their keys in the topic.
 pub trait Rows {
-    /// One of them.
-    fn read(&mut self, key: &Bytes, how: Read) -> Result<Option<Row>, Halt>;
-    /// Writes one, or deletes it where there is no value. `ends_ms`: when it ends, in milliseconds since 1970.
-    fn put(&mut self, key: &Bytes, value: Option<Bytes>, ends_ms: Option<i64>) -> Done;
-    /// The time by which rows end, in milliseconds since 1970.
+    /// Reads a record.
+    fn read(&mut self, key: &Bytes, mode: Read) -> Result<Option<Row>, Halt>;
+    /// Writes a record, or deletes it if `value` is `None`. `expires_ms` is a Unix timestamp.
+    fn put(&mut self, key: &Bytes, value: Option<Bytes>, expires_ms: Option<i64>) -> Done;
+    /// The current time for expiry, in Unix milliseconds.
     fn now_ms(&self) -> i64;
-    /// When the turn has begun.
+    /// When the batch started.
     fn began(&self) -> Instant;
-    /// Whether keys are written so that other kinds of records can stand beside them.
+    /// Whether keys are escaped, so that internal records can share the table.
     fn escapes(&self) -> bool;
-    /// Whether all records lie in one partition.
+    /// Whether the table has a single partition.
     fn is_in_one_piece(&self) -> bool;
-    /// Whether some records more than are needed can be written now.
+    /// Whether the batch is small enough to take optional cleanup writes.
     fn has_room(&self) -> bool;
-    /// Has a command done. Of one that fails nothing stays.
-    fn attempt(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done;
-    /// From now on all that is read has to hold still, or need not any more. Tells what was so before.
+    /// Runs a command handler, and rolls back its writes if it fails.
+    fn attempt(&mut self, handler: OnRows, args: &[Bytes], out: &mut Replies) -> Done;
+    /// Sets whether every read joins the read set. Returns the previous setting.
     fn hold_still(&mut self, holds: bool) -> bool;
-    /// Makes reads fail after the deadline of a script, or no longer. One command can read for a long time.
+    /// Sets or clears a script's deadline. Reads fail after it, because a single command can read for a long time.
     fn set_deadline(&mut self, deadline: Option<Deadline>);
-    /// Has a message sent once all is written. Tells how many listen on this node.
+    /// Queues a message for delivery after the commit. Returns the number of subscribers on this node.
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt>;
-    /// The scripts that are known.
+    /// The script cache.
     fn scripts(&self) -> &Scripts;
     /// Whether the command was called by a script.
     fn is_in_script(&self) -> bool {
@@ -101,82 +101,83 @@ pub trait Rows {
     fn has_level_2(&self) -> bool {
         false
     }
-    /// The keys of about `count` records from a cursor on, with the effects of this batch. Nothing is validated at the commit.
+    /// Lists the keys of about `count` records from `cursor`, including this batch's writes. The listing is not checked
+    /// for conflicts.
     fn keys(&mut self, _cursor: u64, _count: usize) -> Result<Keys, Halt> {
         Err(CANNOT_LIST.into())
     }
 }
 
-/// What a key has.
-pub(crate) enum Found {
+/// The record that holds a Redis key.
+pub(crate) enum KeyRecord {
     String(Row),
-    /// The head of a collection.
+    /// The head record of a collection.
     Head(Row),
 }
 
-impl Found {
-    pub(crate) fn ends_ms(&self) -> Option<i64> {
-        let (Found::String(row) | Found::Head(row)) = self;
+impl KeyRecord {
+    pub(crate) fn expires_ms(&self) -> Option<i64> {
+        let (KeyRecord::String(row) | KeyRecord::Head(row)) = self;
         row.ends_ms
     }
 }
 
-/// The same by the keys that clients know.
+/// Access by client-visible key.
 impl dyn Rows + '_ {
-    /// Whether there can be collections.
+    /// Whether the table supports collections.
     pub fn takes_collections(&self) -> bool {
         self.escapes() && self.is_in_one_piece()
     }
 
-    /// Whether there may be one with this stored key.
-    fn may_have_head(&mut self, stored: &[u8], how: Read) -> Result<bool, Halt> {
+    /// Whether a collection can exist under this stored key.
+    fn may_have_head(&mut self, stored: &[u8], mode: Read) -> Result<bool, Halt> {
         let fits = stored.len() + 2 <= tables::MAX_KEY_BYTES;
-        Ok(fits && self.takes_collections() && self.read(&layout::MARK, how)?.is_some())
+        Ok(fits && self.takes_collections() && self.read(&layout::MARK, mode)?.is_some())
     }
 
-    fn find_stored(&mut self, key: &Bytes, how: Read) -> Result<Option<Found>, Halt> {
-        if let Some(row) = self.read(key, how)? {
-            return Ok(Some(Found::String(row)));
+    fn find_stored(&mut self, key: &Bytes, mode: Read) -> Result<Option<KeyRecord>, Halt> {
+        if let Some(row) = self.read(key, mode)? {
+            return Ok(Some(KeyRecord::String(row)));
         }
-        match (self.may_have_head(key, how)?, how) {
+        match (self.may_have_head(key, mode)?, mode) {
             (false, _) => Ok(None),
-            // Two records have to be of one moment.
+            // The string and head lookups must be consistent with each other, so both are tracked.
             (true, Read::Told) => self.find_stored(key, Read::Rests),
-            (true, _) => Ok(self.read(&layout::head(key), how)?.map(Found::Head)),
+            (true, _) => Ok(self.read(&layout::head(key), mode)?.map(KeyRecord::Head)),
         }
     }
 
-    /// What a key has, of whatever type.
-    pub(crate) fn find(&mut self, key: &Bytes, how: Read) -> Result<Option<Found>, Halt> {
-        self.find_stored(&stored(key, self.escapes()), how)
+    /// Looks up a key of any type.
+    pub(crate) fn find(&mut self, key: &Bytes, mode: Read) -> Result<Option<KeyRecord>, Halt> {
+        self.find_stored(&stored(key, self.escapes()), mode)
     }
 
-    /// The offset of the record that was written when a stored key has changed last.
+    /// The offset of the latest write to a stored key, which `WATCH` compares.
     pub fn state(&mut self, key: &Bytes) -> Result<Option<i64>, Halt> {
         let found = self.find_stored(key, Read::Rests)?;
-        Ok(found.map(|(Found::String(row) | Found::Head(row))| row.offset))
+        Ok(found.map(|(KeyRecord::String(row) | KeyRecord::Head(row))| row.offset))
     }
 
-    fn string(&mut self, key: &Bytes, how: Read) -> Result<Option<Row>, Halt> {
-        match self.find(key, how)? {
-            Some(Found::String(row)) => Ok(Some(row)),
-            Some(Found::Head(_)) => Err(WRONG_TYPE.into()),
+    fn string(&mut self, key: &Bytes, mode: Read) -> Result<Option<Row>, Halt> {
+        match self.find(key, mode)? {
+            Some(KeyRecord::String(row)) => Ok(Some(row)),
+            Some(KeyRecord::Head(_)) => Err(WRONG_TYPE.into()),
             None => Ok(None),
         }
     }
 
-    /// The string of a key, for the client.
+    /// Reads a string that is only returned to the client.
     pub(crate) fn get(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
         self.string(key, Read::Told)
     }
 
-    /// The string of a key, on which it depends what is written.
-    pub(crate) fn get_to_write(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
+    /// Reads a string that a write depends on, and adds it to the read set.
+    pub(crate) fn get_for_update(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
         self.string(key, Read::Rests)
     }
 
-    /// Gives a key a string in place of whatever it has, or deletes it where there is no value.
-    pub(crate) fn write(&mut self, key: &Bytes, value: Option<Bytes>, ends_ms: Option<i64>) -> Done {
+    /// Replaces a key of any type with a string, or deletes it if `value` is `None`.
+    pub(crate) fn write(&mut self, key: &Bytes, value: Option<Bytes>, expires_ms: Option<i64>) -> Done {
         let key = &*stored(key, self.escapes());
         if self.may_have_head(key, Read::Rests)?
             && let Some(head) = self.read(&layout::head(key), Read::Rests)?
@@ -186,7 +187,7 @@ impl dyn Rows + '_ {
                 return Ok(());
             }
         }
-        self.put(key, value, ends_ms)
+        self.put(key, value, expires_ms)
     }
 }
 
@@ -196,7 +197,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Rows in memory, and a clock.
+    /// An in-memory [`Rows`] with a manual clock.
     #[derive(Default)]
     pub(crate) struct InMemory {
         pub(crate) rows: BTreeMap<Bytes, (Bytes, Option<i64>)>,
@@ -206,18 +207,18 @@ pub(crate) mod tests {
 
     impl Rows for InMemory {
         fn read(&mut self, key: &Bytes, _: Read) -> Result<Option<Row>, Halt> {
-            let row = self.rows.get(key).map(|(value, ends_ms)| Row {
+            let row = self.rows.get(key).map(|(value, expires_ms)| Row {
                 key: key.clone(),
                 value: value.clone(),
                 offset: 0,
-                ends_ms: *ends_ms,
+                ends_ms: *expires_ms,
             });
-            Ok(row.filter(|row| row.ends_ms.is_none_or(|ends_ms| ends_ms > self.now_ms)))
+            Ok(row.filter(|row| row.ends_ms.is_none_or(|expires_ms| expires_ms > self.now_ms)))
         }
 
-        fn put(&mut self, key: &Bytes, value: Option<Bytes>, ends_ms: Option<i64>) -> Done {
+        fn put(&mut self, key: &Bytes, value: Option<Bytes>, expires_ms: Option<i64>) -> Done {
             match value {
-                Some(value) => drop(self.rows.insert(key.clone(), (value, ends_ms))),
+                Some(value) => drop(self.rows.insert(key.clone(), (value, expires_ms))),
                 None => drop(self.rows.remove(key)),
             }
             Ok(())
@@ -243,9 +244,9 @@ pub(crate) mod tests {
             true
         }
 
-        fn attempt(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done {
+        fn attempt(&mut self, handler: OnRows, args: &[Bytes], out: &mut Replies) -> Done {
             let before = self.rows.clone();
-            does(self, words, out).inspect_err(|_| self.rows = before)
+            handler(self, args, out).inspect_err(|_| self.rows = before)
         }
 
         fn hold_still(&mut self, _: bool) -> bool {
@@ -267,8 +268,8 @@ pub(crate) mod tests {
         }
 
         fn keys(&mut self, _: u64, _: usize) -> Result<Keys, Halt> {
-            let exists = |ends_ms: &Option<i64>| ends_ms.is_none_or(|ends_ms| ends_ms > self.now_ms);
-            let rows = self.rows.iter().filter(|(_, (_, ends_ms))| exists(ends_ms));
+            let exists = |expires_ms: &Option<i64>| expires_ms.is_none_or(|expires_ms| expires_ms > self.now_ms);
+            let rows = self.rows.iter().filter(|(_, (_, expires_ms))| exists(expires_ms));
             let keys = rows.map(|(key, _)| key.clone()).collect();
             Ok(Keys { keys, next: 0 })
         }

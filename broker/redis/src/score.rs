@@ -1,42 +1,42 @@
-//! The scores of sorted sets: as text, and as numbers of 64 bits that have their order.
+//! Sorted set scores: parsing, formatting, and an order-preserving `u64` encoding.
 
 use crate::collection::number_of;
 use crate::long_double::LongDouble;
 
 const SIGN: u64 = 1 << 63;
 
-/// The number that stands for a score in an entry.
-pub(crate) fn number(score: f64) -> u64 {
-    // There is only one zero.
+/// Encodes a score as a `u64` with the same sort order.
+pub(crate) fn encode(score: f64) -> u64 {
+    // Adding 0.0 normalizes -0.0.
     let bits = (score + 0.0).to_bits();
     if bits & SIGN == 0 { bits | SIGN } else { !bits }
 }
 
-pub(crate) fn of_number(number: u64) -> f64 {
+pub(crate) fn decode(number: u64) -> f64 {
     f64::from_bits(if number & SIGN == 0 { !number } else { number ^ SIGN })
 }
 
-/// That of an entry.
-pub(crate) fn of(entry: &[u8]) -> f64 {
-    of_number(number_of(entry))
+/// The score of a sorted set entry.
+pub(crate) fn of_entry(entry: &[u8]) -> f64 {
+    decode(number_of(entry))
 }
 
-/// A score. It is an error if it has spaces or is out of range.
-pub(crate) fn read(text: &[u8]) -> Option<f64> {
+/// Parses a score. Returns `None` if it has spaces or is out of range.
+pub(crate) fn parse_strict(text: &[u8]) -> Option<f64> {
     parse(text)
         .filter(|(_, is_in_range)| *is_in_range)
         .map(|(score, _)| score)
 }
 
-/// Where Redis calls `strtod` directly, it accepts leading spaces, and takes empty text for 0.
-pub(crate) fn read_leniently(text: &[u8]) -> Option<(f64, bool)> {
+/// Parses as Redis does where it calls `strtod` directly: leading spaces are allowed, and empty text is 0.
+pub(crate) fn parse_lenient(text: &[u8]) -> Option<(f64, bool)> {
     match text.split(|byte| *byte == 0).next() {
         None | Some([]) => Some((0.0, true)),
         Some(text) => parse(text.trim_ascii_start()),
     }
 }
 
-/// A decimal or hexadecimal number, and whether it was not rounded to infinity or zero.
+/// Parses a decimal or hexadecimal number. The flag is false if it overflowed to infinity or underflowed to zero.
 fn parse(text: &[u8]) -> Option<(f64, bool)> {
     let text = str::from_utf8(text).ok()?;
     let Ok(score) = text.parse::<f64>() else {
@@ -50,8 +50,8 @@ fn parse(text: &[u8]) -> Option<(f64, bool)> {
     (!score.is_nan()).then_some((score, !is_rounded))
 }
 
-/// A number as C prints it with `%.17g`.
-pub(crate) fn text(score: f64) -> String {
+/// Formats a number like C's `%.17g`.
+pub(crate) fn format(score: f64) -> String {
     if !score.is_finite() || score.fract() == 0.0 && score.abs() < 1e17 {
         return format!("{score:.0}");
     }
@@ -60,12 +60,12 @@ pub(crate) fn text(score: f64) -> String {
     let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
     match exponent.parse::<i32>() {
         Ok(exponent @ -4..16) => trimmed(&format!("{score:.*}", (16 - exponent) as usize)),
-        _ => with_exponent(&format!("{}e{exponent}", trimmed(digits))),
+        _ => c_style_exponent(&format!("{}e{exponent}", trimmed(digits))),
     }
 }
 
-/// What Rust has written with an exponent, as C does.
-pub(crate) fn with_exponent(text: &str) -> String {
+/// Rewrites Rust's exponent notation (`1e5`) in C's style (`1e+05`).
+pub(crate) fn c_style_exponent(text: &str) -> String {
     let (digits, exponent) = text.split_once('e').unwrap_or((text, "0"));
     format!("{digits}e{:+03}", exponent.parse::<i32>().unwrap_or_default())
 }

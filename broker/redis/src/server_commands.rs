@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
-use super::commands::{COMMANDS, Command, Handler, wrong_number};
+use super::commands::{COMMANDS, Command, Handler, wrong_arity};
 use super::glob::Matcher;
 use super::lua::Scripts;
 use super::number::whole;
@@ -14,28 +14,27 @@ use super::reply::Replies;
 use super::rows::{Done, Halt};
 use super::strings::SYNTAX;
 
-// Released names.
+// Alias kept for API compatibility.
 pub use ServerContext as Talker;
 
-/// The release of Redis whose commands are served: clients choose by it what they send.
+/// The Redis version reported to clients, which use it to decide which commands to send.
 const VERSION: &str = "7.0.0";
-/// Bytes of what a client says of itself.
-const MAX_OF_NAME: usize = 256;
+const MAX_CLIENT_NAME_BYTES: usize = 256;
 
-/// What a client says of itself, and what is known of it.
+/// A connection's identity, as `CLIENT INFO` reports it.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// The number of its connection.
+    /// The connection id.
     pub id: u64,
-    /// Where it comes from.
+    /// The peer's IP address.
     pub address: IpAddr,
-    /// What it has selected.
+    /// The selected database: a number or a table name.
     pub database: String,
     name: String,
 }
 
 impl Client {
-    /// One without a name.
+    /// Creates an unnamed client.
     pub fn new(id: u64, address: IpAddr, database: String) -> Self {
         Client {
             id,
@@ -57,7 +56,7 @@ impl Client {
     }
 
     pub(super) fn set_name(&mut self, name: &[u8]) -> Result<(), Halt> {
-        if name.len() > MAX_OF_NAME {
+        if name.len() > MAX_CLIENT_NAME_BYTES {
             return Err("ERR Client names cannot exceed 256 bytes".into());
         }
         if !name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
@@ -70,45 +69,45 @@ impl Client {
 
 /// The connection and server state that server commands can access.
 pub struct ServerContext<'s> {
-    /// The client.
+    /// The calling client.
     pub client: &'s mut Client,
-    /// How many the server has.
+    /// The number of open Redis connections.
     pub connections: usize,
-    /// Since the server has started.
+    /// The server's uptime.
     pub runs_for: Duration,
-    /// Those that it knows.
+    /// The script cache.
     pub scripts: &'s Scripts,
 }
 
-pub(super) fn ping(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    match words {
+pub(super) fn ping(_: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
+    match args {
         [_] => out.simple("PONG"),
         [_, text] => out.bulk(text),
-        _ => return Err(wrong_number("ping")),
+        _ => return Err(wrong_arity("ping")),
     }
     Ok(())
 }
 
-pub(super) fn echo(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    out.bulk(&words[1]);
+pub(super) fn echo(_: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
+    out.bulk(&args[1]);
     Ok(())
 }
 
 pub(super) fn time(_: &mut ServerContext<'_>, _: &[Bytes], out: &mut Replies) -> Done {
-    tell_time(out);
+    reply_time(out);
     Ok(())
 }
 
-pub(super) fn tell_time(out: &mut Replies) {
+pub(super) fn reply_time(out: &mut Replies) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     out.array(2);
     out.bulk(now.as_secs().to_string().as_bytes());
     out.bulk(now.subsec_micros().to_string().as_bytes());
 }
 
-/// Where the listener asks nobody for a password. Else the gate has answered.
-pub(super) fn auth(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    match words {
+/// `AUTH` on a listener without authentication. On other listeners, the gateway handles the command.
+pub(super) fn auth(_: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
+    match args {
         [_, _] => Err(
             "ERR AUTH <password> called without any password configured for the default user. \
                        Are you sure your configuration is correct?"
@@ -130,10 +129,10 @@ fn check_user(user: &[u8]) -> Done {
     }
 }
 
-/// `HELLO`: the version of the protocol, and who they both are.
-pub fn hello(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+/// `HELLO`: negotiates the RESP version and describes the server and the connection.
+pub fn hello(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
     let mut is_3 = out.is_3;
-    if let Some(version) = words.get(1) {
+    if let Some(version) = args.get(1) {
         let version = whole(version).ok_or("ERR Protocol version is not an integer or out of range")?;
         is_3 = match version {
             2 => false,
@@ -141,7 +140,7 @@ pub fn hello(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies
             _ => return Err("NOPROTO unsupported protocol version".into()),
         };
     }
-    let mut options = words.get(2..).unwrap_or_default();
+    let mut options = args.get(2..).unwrap_or_default();
     while let [option, rest @ ..] = options {
         options = match (option.to_ascii_uppercase().as_slice(), rest) {
             (b"AUTH", [user, _, rest @ ..]) => {
@@ -179,63 +178,63 @@ pub fn hello(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies
     Ok(())
 }
 
-/// Refuses another number of words behind a subcommand than there may be.
-fn sub(command: &str, words: &[Bytes], count: usize) -> Done {
-    match words.len() == 2 + count {
+/// Checks that a subcommand has exactly `count` arguments.
+fn check_sub_arity(command: &str, args: &[Bytes], count: usize) -> Done {
+    match args.len() == 2 + count {
         true => Ok(()),
         false => {
-            let name = String::from_utf8_lossy(&words[1]).to_lowercase();
-            Err(wrong_number(&format!("{command}|{name}")))
+            let name = String::from_utf8_lossy(&args[1]).to_lowercase();
+            Err(wrong_arity(&format!("{command}|{name}")))
         }
     }
 }
 
-pub(super) fn unknown_sub(command: &str, words: &[Bytes]) -> Halt {
-    let name = String::from_utf8_lossy(&words[1][..words[1].len().min(128)]);
+pub(super) fn unknown_subcommand(command: &str, args: &[Bytes]) -> Halt {
+    let name = String::from_utf8_lossy(&args[1][..args[1].len().min(128)]);
     Halt::Error(format!("ERR unknown subcommand '{name}'. Try {command} HELP.").into())
 }
 
-/// For a subcommand that Redis has.
-fn unsupported_sub(command: &str, words: &[Bytes]) -> Halt {
-    let name = String::from_utf8_lossy(&words[1]).to_uppercase();
+/// The error for a subcommand that Redis has and Weir lacks.
+fn unsupported_subcommand(command: &str, args: &[Bytes]) -> Halt {
+    let name = String::from_utf8_lossy(&args[1]).to_uppercase();
     Halt::Error(format!("ERR {command} {name} is not supported").into())
 }
 
-pub(super) fn client(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn client(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
     let client = &mut *context.client;
-    match words[1].to_ascii_uppercase().as_slice() {
+    match args[1].to_ascii_uppercase().as_slice() {
         b"ID" => {
-            sub("client", words, 0)?;
+            check_sub_arity("client", args, 0)?;
             out.number(client.id as i64);
         }
         b"GETNAME" => {
-            sub("client", words, 0)?;
+            check_sub_arity("client", args, 0)?;
             out.bulk_or_null((!client.name.is_empty()).then_some(client.name.as_bytes()));
         }
         b"SETNAME" => {
-            sub("client", words, 1)?;
-            client.set_name(&words[2])?;
+            check_sub_arity("client", args, 1)?;
+            client.set_name(&args[2])?;
             out.ok();
         }
-        // What library it is, and whether it is told of its keys' ends: nothing depends on it.
+        // `SETINFO`, `NO-EVICT` and `NO-TOUCH` are accepted and ignored.
         b"SETINFO" => {
-            sub("client", words, 2)?;
+            check_sub_arity("client", args, 2)?;
             out.ok();
         }
         b"NO-EVICT" | b"NO-TOUCH" => {
-            sub("client", words, 1)?;
+            check_sub_arity("client", args, 1)?;
             out.ok();
         }
-        // Of others nothing is told.
+        // `LIST` shows only the calling client.
         b"INFO" | b"LIST" => out.verbatim(&client.describe(out.is_3)),
         b"CACHING" | b"GETREDIR" | b"HELP" | b"KILL" | b"PAUSE" | b"REPLY" | b"TRACKING" | b"TRACKINGINFO"
-        | b"UNBLOCK" | b"UNPAUSE" => return Err(unsupported_sub("CLIENT", words)),
-        _ => return Err(unknown_sub("CLIENT", words)),
+        | b"UNBLOCK" | b"UNPAUSE" => return Err(unsupported_subcommand("CLIENT", args)),
+        _ => return Err(unknown_subcommand("CLIENT", args)),
     }
     Ok(())
 }
 
-/// What `CONFIG GET` tells. Each answered write is on the disk, as with Redis' file of appended commands.
+/// The settings that `CONFIG GET` reports. `appendonly` is on because every acknowledged write is on disk.
 const SETTINGS: [(&str, &str); 6] = [
     ("appendonly", "yes"),
     ("databases", "2147483647"),
@@ -245,13 +244,13 @@ const SETTINGS: [(&str, &str); 6] = [
     ("save", ""),
 ];
 
-pub(super) fn config(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    match words[1].to_ascii_uppercase().as_slice() {
-        b"GET" if words.len() > 2 => {
-            let patterns = Vec::from_iter(words[2..].iter().map(|pattern| pattern.to_ascii_lowercase()));
+pub(super) fn config(_: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
+    match args[1].to_ascii_uppercase().as_slice() {
+        b"GET" if args.len() > 2 => {
+            let patterns = Vec::from_iter(args[2..].iter().map(|pattern| pattern.to_ascii_lowercase()));
             let mut matcher = Matcher::default();
-            let mut is_asked = |name: &str| patterns.iter().any(|it| matcher.matches(it, name.as_bytes()));
-            let found: Vec<_> = SETTINGS.iter().filter(|(name, _)| is_asked(name)).collect();
+            let mut is_requested = |name: &str| patterns.iter().any(|it| matcher.matches(it, name.as_bytes()));
+            let found: Vec<_> = SETTINGS.iter().filter(|(name, _)| is_requested(name)).collect();
             matcher.check()?;
             out.map(found.len());
             for (name, value) in found {
@@ -260,14 +259,14 @@ pub(super) fn config(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Repli
             }
             Ok(())
         }
-        b"GET" => Err(wrong_number("config|get")),
+        b"GET" => Err(wrong_arity("config|get")),
         b"SET" => Err("ERR CONFIG SET is not supported; use weir config set".into()),
-        b"HELP" | b"RESETSTAT" | b"REWRITE" => Err(unsupported_sub("CONFIG", words)),
-        _ => Err(unknown_sub("CONFIG", words)),
+        b"HELP" | b"RESETSTAT" | b"REWRITE" => Err(unsupported_subcommand("CONFIG", args)),
+        _ => Err(unknown_subcommand("CONFIG", args)),
     }
 }
 
-pub(super) fn info(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn info(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
     let sections = [
         (
             "Server",
@@ -287,15 +286,15 @@ pub(super) fn info(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut R
         ("Cluster", "cluster_enabled:0\r\n".to_owned()),
     ];
     let all = ["all", "default", "everything"];
-    let is_asked = |section: &str| {
-        let is_it = |word: &Bytes| {
-            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    let is_requested = |section: &str| {
+        let matches = |arg: &Bytes| {
+            let is = |name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
             is(section) || all.into_iter().any(is)
         };
-        words.len() == 1 || words[1..].iter().any(is_it)
+        args.len() == 1 || args[1..].iter().any(matches)
     };
     let mut text = String::new();
-    for (name, lines) in sections.iter().filter(|(name, _)| is_asked(name)) {
+    for (name, lines) in sections.iter().filter(|(name, _)| is_requested(name)) {
         let gap = if text.is_empty() { "" } else { "\r\n" };
         let _ = write!(text, "{gap}# {name}\r\n{lines}");
     }
@@ -303,26 +302,26 @@ pub(super) fn info(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut R
     Ok(())
 }
 
-pub(super) fn command(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    let named = |name: &Bytes| Command::named(name);
-    let Some(what) = words.get(1) else {
+pub(super) fn command(_: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
+    let named = |name: &Bytes| Command::by_name(name);
+    let Some(subcommand) = args.get(1) else {
         out.array(COMMANDS.len());
         COMMANDS.iter().for_each(|command| describe(command, out));
         return Ok(());
     };
-    match what.to_ascii_uppercase().as_slice() {
+    match subcommand.to_ascii_uppercase().as_slice() {
         b"COUNT" => {
-            sub("command", words, 0)?;
+            check_sub_arity("command", args, 0)?;
             out.number(COMMANDS.len() as i64);
         }
         b"LIST" => {
-            sub("command", words, 0)?;
+            check_sub_arity("command", args, 0)?;
             out.set(COMMANDS.len());
             COMMANDS.iter().for_each(|command| out.bulk(command.name.as_bytes()));
         }
-        b"INFO" if words.len() > 2 => {
-            out.array(words.len() - 2);
-            for name in &words[2..] {
+        b"INFO" if args.len() > 2 => {
+            out.array(args.len() - 2);
+            for name in &args[2..] {
                 match named(name) {
                     Some(command) => describe(command, out),
                     None => out.null_array(),
@@ -334,12 +333,12 @@ pub(super) fn command(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Repl
             COMMANDS.iter().for_each(|command| describe(command, out));
         }
         b"DOCS" => {
-            let asked: Vec<_> = match words.len() {
+            let requested: Vec<_> = match args.len() {
                 2 => COMMANDS.iter().collect(),
-                _ => words[2..].iter().filter_map(named).collect(),
+                _ => args[2..].iter().filter_map(named).collect(),
             };
-            out.map(asked.len());
-            for command in asked {
+            out.map(requested.len());
+            for command in requested {
                 out.bulk(command.name.as_bytes());
                 out.map(1);
                 out.bulk(b"group");
@@ -350,19 +349,19 @@ pub(super) fn command(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Repl
                 out.bulk(group.as_bytes());
             }
         }
-        b"GETKEYS" if words.len() < 4 => return Err(wrong_number("command|getkeys")),
+        b"GETKEYS" if args.len() < 4 => return Err(wrong_arity("command|getkeys")),
         b"GETKEYS" => {
-            let asked = named(&words[2]).ok_or("ERR Invalid command specified")?;
-            Command::of(&words[2..]).map_err(|_| "ERR Invalid number of arguments specified for command")?;
-            let keys: Vec<_> = asked.keys(&words[2..]).collect();
+            let requested = named(&args[2]).ok_or("ERR Invalid command specified")?;
+            Command::of(&args[2..]).map_err(|_| "ERR Invalid number of arguments specified for command")?;
+            let keys: Vec<_> = requested.keys(&args[2..]).collect();
             if keys.is_empty() {
                 return Err("ERR The command has no key arguments".into());
             }
             out.array(keys.len());
             keys.into_iter().for_each(|key| out.bulk(key));
         }
-        b"GETKEYSANDFLAGS" | b"HELP" => return Err(unsupported_sub("COMMAND", words)),
-        _ => return Err(unknown_sub("COMMAND", words)),
+        b"GETKEYSANDFLAGS" | b"HELP" => return Err(unsupported_subcommand("COMMAND", args)),
+        _ => return Err(unknown_subcommand("COMMAND", args)),
     }
     Ok(())
 }
@@ -377,7 +376,7 @@ fn describe(command: &Command, out: &mut Replies) {
     [first, last, step]
         .into_iter()
         .for_each(|key| out.number(i64::from(key)));
-    // Categories of access, tips, more about keys, subcommands: none of which there are here.
+    // ACL categories, tips, key specifications and subcommands are all empty.
     out.set(0);
     (0..3).for_each(|_| out.array(0));
 }

@@ -4,14 +4,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::collection::{Collection, Kind, TOO_MANY, name_of, type_name};
-use crate::elements::{Budget, integer, is, order_integers};
+use crate::collection::{Collection, Kind, READ_TOO_LARGE, name_of, type_name};
+use crate::elements::{Budget, is_keyword, order_integers, parse_int};
 use crate::reply::{MAX_BYTES, Replies};
-use crate::rows::{Done, Found, Halt, Read, Rows};
+use crate::rows::{Done, Halt, KeyRecord, Read, Rows};
 use crate::strings::SYNTAX;
 use crate::{lists, score};
 
-/// The least that an element adds to a reply.
+/// The minimum encoded size of an element in a reply.
 const MIN_REPLY_BYTES: usize = 3;
 
 #[derive(Default)]
@@ -23,29 +23,29 @@ pub(crate) struct Options<'w> {
     by: Option<&'w Bytes>,
     gets: Vec<&'w Bytes>,
     limit: Option<(i64, i64)>,
-    /// The place of the key after `STORE` among the words.
+    /// The argument index of the `STORE` key.
     pub(crate) destination: Option<usize>,
 }
 
-/// What elements are compared by.
+/// An element's sort key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Weight {
-    /// A [score's number](score::number), and then the element.
+    /// The [encoded score](score::encode), with the element as the tie-breaker.
     Number(u64, Bytes),
     Text(Option<Bytes>),
 }
 
 impl<'w> Options<'w> {
-    pub(crate) fn parse(words: &'w [Bytes], may_store: bool) -> Result<Self, Halt> {
-        let (mut options, mut rest) = (Options::default(), words.iter().enumerate().skip(2));
+    pub(crate) fn parse(args: &'w [Bytes], may_store: bool) -> Result<Self, Halt> {
+        let (mut options, mut rest) = (Options::default(), args.iter().enumerate().skip(2));
         while let Some((_, name)) = rest.next() {
             let mut argument = || rest.next().ok_or(SYNTAX);
             match name.to_ascii_uppercase().as_slice() {
-                b"ASC" | b"DESC" => options.is_descending = is(name, "desc"),
+                b"ASC" | b"DESC" => options.is_descending = is_keyword(name, "desc"),
                 b"ALPHA" => options.is_alpha = true,
                 b"LIMIT" => {
                     let (offset, count) = (argument()?.1, argument()?.1);
-                    options.limit = Some((integer(offset)?, integer(count)?));
+                    options.limit = Some((parse_int(offset)?, parse_int(count)?));
                 }
                 b"STORE" if may_store => options.destination = Some(argument()?.0),
                 b"BY" => options.keeps_order |= !options.by.insert(argument()?.1).contains(&b'*'),
@@ -63,18 +63,18 @@ impl<'w> Options<'w> {
     }
 
     fn weight(&self, rows: &mut dyn Rows, element: &Bytes, budget: &mut Budget) -> Result<Weight, Halt> {
-        let text = self
-            .by
-            .map_or(Ok(Some(element.clone())), |pattern| look_up(rows, pattern, element))?;
+        let text = self.by.map_or(Ok(Some(element.clone())), |pattern| {
+            resolve_pattern(rows, pattern, element)
+        })?;
         budget.spend(text.as_deref().unwrap_or_default())?;
         let kept = text.as_ref().filter(|_| self.is_alpha && self.by.is_some());
-        budget.keep(kept.map_or(0, Bytes::len))?;
+        budget.retain(kept.map_or(0, Bytes::len))?;
         match text
             .as_ref()
-            .map_or(Some((0.0, true)), |text| score::read_leniently(text))
+            .map_or(Some((0.0, true)), |text| score::parse_lenient(text))
         {
             _ if self.is_alpha => Ok(Weight::Text(text)),
-            Some((number, true)) => Ok(Weight::Number(score::number(number), element.clone())),
+            Some((number, true)) => Ok(Weight::Number(score::encode(number), element.clone())),
             _ => Err("ERR One or more scores can't be converted into double".into()),
         }
     }
@@ -113,35 +113,35 @@ impl<'w> Options<'w> {
     }
 }
 
-pub(crate) fn sort<const MAY_STORE: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let mut options = Options::parse(words, MAY_STORE)?;
-    let source = Collection::open_any(rows, &words[1], &[Kind::List, Kind::Set, Kind::Sorted])?;
+pub(crate) fn sort<const MAY_STORE: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let mut options = Options::parse(args, MAY_STORE)?;
+    let source = Collection::open_any(rows, &args[1], &[Kind::List, Kind::Set, Kind::Sorted])?;
     if options.keeps_order && source.kind() == Kind::Set && (options.destination.is_some() || rows.is_in_script()) {
-        // A set has no order, so Redis gives it one where the result can be stored.
+        // A set is unordered, so Redis forces a sort if the result may be stored.
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
     let (mut values, mut bytes, mut budget) = (Vec::new(), 0, Budget::default());
     let max_bytes = options.destination.map_or(MAX_BYTES, |_| usize::MAX);
     for element in options.select(rows, &source, &mut budget)? {
         for pattern in &options.gets {
-            let value = look_up(rows, pattern, &element)?;
+            let value = resolve_pattern(rows, pattern, &element)?;
             budget.spend(value.as_deref().unwrap_or_default())?;
             let len = value.as_ref().map_or(0, Bytes::len);
             bytes += len + MIN_REPLY_BYTES;
             if bytes > max_bytes {
-                return Err(TOO_MANY.into());
+                return Err(READ_TOO_LARGE.into());
             }
-            budget.keep(len)?;
+            budget.retain(len)?;
             values.push(value);
         }
         values.extend(options.gets.is_empty().then_some(Some(element)));
     }
-    if let Some(place) = options.destination {
+    if let Some(index) = options.destination {
         out.number(values.len() as i64);
-        return lists::store(rows, &words[place], values.into_iter().map(Option::unwrap_or_default));
+        return lists::store(rows, &args[index], values.into_iter().map(Option::unwrap_or_default));
     }
     if values.iter().flatten().map(Bytes::len).sum::<usize>() > MAX_BYTES {
-        return Err(TOO_MANY.into());
+        return Err(READ_TOO_LARGE.into());
     }
     out.array(values.len());
     values.iter().for_each(|value| out.bulk_or_null(value.as_deref()));
@@ -150,21 +150,22 @@ pub(crate) fn sort<const MAY_STORE: bool>(rows: &mut dyn Rows, words: &[Bytes], 
 
 fn read(rows: &mut dyn Rows, source: &Collection, ranks: Range<u64>, budget: &mut Budget) -> Result<Vec<Bytes>, Halt> {
     let mut elements = Vec::new();
-    source.each(rows, ranks, |rows, entry| {
+    source.for_each_entry(rows, ranks, |rows, entry| {
         let element = match source.kind() {
-            Kind::List => source.glance(rows, &entry)?,
+            Kind::List => source.peek_value(rows, &entry)?,
             _ => entry.slice_ref(name_of(&entry)),
         };
         budget.spend(&element)?;
-        budget.keep(element.len())?;
+        budget.retain(element.len())?;
         elements.push(element);
         Ok(true)
     })?;
     Ok(elements)
 }
 
-/// The value for an element: `#` is the element itself, `a*b` a string's key, and `a*b->field` the field of a hash.
-fn look_up(rows: &mut dyn Rows, pattern: &[u8], element: &Bytes) -> Result<Option<Bytes>, Halt> {
+/// Resolves a `BY` or `GET` pattern for an element: `#` is the element itself, `a*b` a string key, and `a*b->field` a
+/// hash field.
+fn resolve_pattern(rows: &mut dyn Rows, pattern: &[u8], element: &Bytes) -> Result<Option<Bytes>, Halt> {
     let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
         return Ok((pattern == b"#").then(|| element.clone()));
     };
@@ -175,8 +176,8 @@ fn look_up(rows: &mut dyn Rows, pattern: &[u8], element: &Bytes) -> Result<Optio
     };
     let key = Bytes::from([&pattern[..star], element, suffix].concat());
     Ok(match (rows.find(&key, Read::Rests)?, field) {
-        (Some(Found::String(row)), None) => Some(row.value),
-        (Some(Found::Head(head)), Some(field)) if type_name(&head.value) == "hash" => {
+        (Some(KeyRecord::String(row)), None) => Some(row.value),
+        (Some(KeyRecord::Head(head)), Some(field)) if type_name(&head.value) == "hash" => {
             Collection::open(rows, &key, Kind::Hash)?
                 .get(rows, field)?
                 .map(|(_, value)| value)

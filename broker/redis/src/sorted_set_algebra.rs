@@ -1,14 +1,14 @@
-//! Unions, intersections and differences of sorted sets. A plain set counts as one whose scores are all 1.
+//! Unions, intersections and differences of sorted sets. The members of a plain set have score 1.
 
 use std::collections::hash_map::{Entry, HashMap};
 
 use bytes::Bytes;
 
-use crate::collection::{Collection, Kind, MAX_READ, TOO_MANY, name_of};
-use crate::elements::{Budget, NEGATIVE_LIMIT, integer, is, natural};
+use crate::collection::{Collection, Kind, MAX_READ_ENTRIES, READ_TOO_LARGE, name_of};
+use crate::elements::{Budget, NEGATIVE_LIMIT, is_keyword, parse_int, parse_unsigned};
 use crate::reply::{MAX_BYTES, Replies};
 use crate::rows::{Done, Halt, Rows};
-use crate::sets::{COMMON, DIFFERENCE, UNION};
+use crate::sets::{DIFFERENCE, INTERSECTION, UNION};
 use crate::strings::SYNTAX;
 use crate::{score, sorted_sets};
 
@@ -26,22 +26,23 @@ struct Source {
 }
 
 struct Query {
-    how: u8,
+    operation: u8,
     sources: Vec<Source>,
     aggregate: fn(f64, f64) -> f64,
     with_scores: bool,
-    /// 0 is no limit.
+    /// 0 means no limit.
     limit: u64,
-    /// Also covers the result.
+    /// Covers both the sources and the result.
     budget: Budget,
 }
 
 /// `ZUNION`, `ZINTER`, `ZDIFF`.
-pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let mut query = Query::parse(rows, &words[0], &words[1..], HOW, Output::Reply)?;
+pub(crate) fn combine<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let mut query = Query::parse(rows, &args[0], &args[1..], OP, Output::Reply)?;
     let (with_scores, members) = (query.with_scores, query.run(rows)?);
-    if members.len() as u64 > MAX_READ || members.iter().map(|(_, name)| name.len()).sum::<usize>() > MAX_BYTES {
-        return Err(TOO_MANY.into());
+    if members.len() as u64 > MAX_READ_ENTRIES || members.iter().map(|(_, name)| name.len()).sum::<usize>() > MAX_BYTES
+    {
+        return Err(READ_TOO_LARGE.into());
     }
     out.pairs(members.len(), with_scores);
     for (score, member) in members {
@@ -54,31 +55,31 @@ pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: 
     Ok(())
 }
 
-/// The same with `STORE`.
-pub(crate) fn store<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let mut query = Query::parse(rows, &words[0], &words[2..], HOW, Output::Store)?;
+/// `ZUNIONSTORE`, `ZINTERSTORE`, `ZDIFFSTORE`.
+pub(crate) fn store<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let mut query = Query::parse(rows, &args[0], &args[2..], OP, Output::Store)?;
     let members = query.run(rows)?;
-    sorted_sets::store(rows, &words[1], &members, out)
+    sorted_sets::store(rows, &args[1], &members, out)
 }
 
-pub(crate) fn zintercard(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let members = Query::parse(rows, &words[0], &words[1..], COMMON, Output::Count)?.run(rows)?;
+pub(crate) fn zintercard(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let members = Query::parse(rows, &args[0], &args[1..], INTERSECTION, Output::Count)?.run(rows)?;
     out.number(members.len() as i64);
     Ok(())
 }
 
 impl Query {
-    /// `words` begin with the number of keys.
-    fn parse(rows: &mut dyn Rows, name: &[u8], words: &[Bytes], how: u8, output: Output) -> Result<Self, Halt> {
-        let count @ 1.. = integer(&words[0])? else {
+    /// `args` starts at the `numkeys` argument.
+    fn parse(rows: &mut dyn Rows, name: &[u8], args: &[Bytes], operation: u8, output: Output) -> Result<Self, Halt> {
+        let count @ 1.. = parse_int(&args[0])? else {
             let name = String::from_utf8_lossy(name).to_lowercase();
             return Err(Halt::Error(
                 format!("ERR at least 1 input key is needed for '{name}' command").into(),
             ));
         };
-        let (keys, mut options) = words[1..].split_at_checked(count as usize).ok_or(SYNTAX)?;
+        let (keys, mut options) = args[1..].split_at_checked(count as usize).ok_or(SYNTAX)?;
         let mut query = Query {
-            how,
+            operation,
             sources: Vec::new(),
             aggregate: sum,
             with_scores: false,
@@ -88,20 +89,20 @@ impl Query {
         for key in keys {
             let set = Collection::open_any(rows, key, &[Kind::Sorted, Kind::Set])?;
             query.budget.spend_bytes(set.root_bytes())?;
-            query.budget.keep(size_of::<Source>() + set.root_bytes())?;
+            query.budget.retain(size_of::<Source>() + set.root_bytes())?;
             query.sources.push(Source { set, weight: 1.0 });
         }
-        let has_weights = how != DIFFERENCE && output != Output::Count;
+        let has_weights = operation != DIFFERENCE && output != Output::Count;
         loop {
             options = match options {
                 [] => return Ok(query),
-                [name, rest @ ..] if has_weights && is(name, "weights") && rest.len() >= keys.len() => {
+                [name, rest @ ..] if has_weights && is_keyword(name, "weights") && rest.len() >= keys.len() => {
                     for (source, weight) in query.sources.iter_mut().zip(rest) {
-                        source.weight = score::read(weight).ok_or("ERR weight value is not a float")?;
+                        source.weight = score::parse_strict(weight).ok_or("ERR weight value is not a float")?;
                     }
                     &rest[keys.len()..]
                 }
-                [name, function, rest @ ..] if has_weights && is(name, "aggregate") => {
+                [name, function, rest @ ..] if has_weights && is_keyword(name, "aggregate") => {
                     query.aggregate = match function.to_ascii_uppercase().as_slice() {
                         b"SUM" => sum,
                         b"MIN" => |one, other| if other < one { other } else { one },
@@ -110,12 +111,12 @@ impl Query {
                     };
                     rest
                 }
-                [name, rest @ ..] if output == Output::Reply && is(name, "withscores") => {
+                [name, rest @ ..] if output == Output::Reply && is_keyword(name, "withscores") => {
                     query.with_scores = true;
                     rest
                 }
-                [name, limit, rest @ ..] if output == Output::Count && is(name, "limit") => {
-                    query.limit = natural(limit, NEGATIVE_LIMIT)?;
+                [name, limit, rest @ ..] if output == Output::Count && is_keyword(name, "limit") => {
+                    query.limit = parse_unsigned(limit, NEGATIVE_LIMIT)?;
                     rest
                 }
                 _ => return Err(SYNTAX.into()),
@@ -125,24 +126,24 @@ impl Query {
 
     /// The members of the result, in order.
     fn run(&mut self, rows: &mut dyn Rows) -> Result<Vec<(f64, Bytes)>, Halt> {
-        if self.how != DIFFERENCE {
+        if self.operation != DIFFERENCE {
             // Redis adds the scores in this order, and rounding depends on it.
             self.sources.sort_by_key(|source| source.set.len());
         }
         let mut others = self
             .sources
-            .split_off(if self.how == UNION { self.sources.len() } else { 1 });
+            .split_off(if self.operation == UNION { self.sources.len() } else { 1 });
         let (mut scores, budget) = (HashMap::<Bytes, f64>::new(), &mut self.budget);
         for source in &self.sources {
-            source.set.each(rows, 0..source.set.len(), |rows, entry| {
+            source.set.for_each_entry(rows, 0..source.set.len(), |rows, entry| {
                 let member = name_of(&entry);
-                let mut score = or_zero(source.weighted(score::of(&entry)));
+                let mut score = nan_to_zero(source.weighted(score::of_entry(&entry)));
                 budget.spend(member)?;
                 for other in &mut others {
                     budget.spend(b"")?;
-                    match (other.set.get(rows, member)?, self.how) {
-                        (Some((number, _)), COMMON) => {
-                            score = (self.aggregate)(score, other.weighted(score::of_number(number)))
+                    match (other.set.get(rows, member)?, self.operation) {
+                        (Some((number, _)), INTERSECTION) => {
+                            score = (self.aggregate)(score, other.weighted(score::decode(number)))
                         }
                         (None, DIFFERENCE) => {}
                         _ => return Ok(true),
@@ -151,7 +152,7 @@ impl Query {
                 match scores.entry(Bytes::copy_from_slice(member)) {
                     Entry::Occupied(mut known) => *known.get_mut() = (self.aggregate)(*known.get(), score),
                     Entry::Vacant(new) => {
-                        budget.keep(member.len())?;
+                        budget.retain(member.len())?;
                         new.insert(score);
                     }
                 }
@@ -159,7 +160,7 @@ impl Query {
             })?;
         }
         let mut members: Vec<_> = scores.into_iter().map(|(member, score)| (score, member)).collect();
-        members.sort_unstable_by(|one, other| (score::number(one.0), &one.1).cmp(&(score::number(other.0), &other.1)));
+        members.sort_unstable_by(|one, other| (score::encode(one.0), &one.1).cmp(&(score::encode(other.0), &other.1)));
         Ok(members)
     }
 }
@@ -171,9 +172,9 @@ impl Source {
 }
 
 fn sum(one: f64, other: f64) -> f64 {
-    or_zero(one + other)
+    nan_to_zero(one + other)
 }
 
-fn or_zero(score: f64) -> f64 {
+fn nan_to_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }

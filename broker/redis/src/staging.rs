@@ -1,33 +1,34 @@
 //! Commands that write more than fits into one batch. The records of their new collections are *staged*: written in earlier batches,
 //! while no head refers to them. The last batch writes the heads, so clients see all of the command or nothing.
 //!
-//! Invariant: a staged collection is *held* against the sweeper by an owner record that points to itself. The hold is written first and
-//! expires, so a crash leaves nothing for good. The last batch commits only if the hold is unchanged, and replaces it.
+//! Invariant: a staged collection is protected from the sweeper by a *hold*: an owner record that points to itself. The
+//! hold is written first and expires, so a crash leaks nothing. The last batch commits only if the hold is unchanged,
+//! and replaces it.
 
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 
 use crate::layout::{self, Id, part_of};
-use crate::write_buffer::{Buffered, WriteBuffer};
+use crate::write_buffer::{BufferedWrite, WriteBuffer};
 
 /// The records to be written before a batch is committed.
 #[derive(Debug, Default)]
 pub struct Staged {
     /// The key of each collection's owner record, and the value that the last batch gives it.
     pub owners: Vec<(Bytes, Bytes)>,
-    /// Their elements and pages.
+    /// The element and page records of those collections.
     pub records: Vec<(Bytes, Bytes)>,
 }
 
 impl Staged {
-    /// Whether the batch has everything itself.
+    /// Whether nothing is staged.
     pub fn is_empty(&self) -> bool {
         self.owners.is_empty()
     }
 
     /// Takes the records of new collections out of `writes`, and drops those of collections that have been relocated.
-    pub(crate) fn take(writes: &mut Vec<(Bytes, Buffered)>, new: &HashSet<Id>, relocated: &HashSet<Id>) -> Self {
+    pub(crate) fn take(writes: &mut Vec<(Bytes, BufferedWrite)>, new: &HashSet<Id>, relocated: &HashSet<Id>) -> Self {
         let is_owner = |key: &Bytes, id: &Id| key.ends_with(b"o") && layout::owner(id) == key;
         let owned = writes.iter().filter(|(_, write)| write.value.is_some());
         let owned: HashSet<Id> = owned
@@ -50,7 +51,7 @@ impl Staged {
     }
 }
 
-/// The collections that have buffered records, with the bytes of those, the largest first.
+/// The buffered bytes per collection, largest first.
 pub(crate) fn sizes(buffer: &WriteBuffer) -> Vec<(Id, usize)> {
     let mut sizes = HashMap::<Id, usize>::new();
     for (key, write) in buffer.iter() {

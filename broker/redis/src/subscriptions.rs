@@ -1,4 +1,4 @@
-//! The connections of a node that wait for pub/sub messages. Channels are per table.
+//! A node's Pub/Sub subscriptions. Channels are scoped to a table.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,50 +12,50 @@ use crate::memory::Charge;
 use crate::reply::Replies;
 use crate::rows::Done;
 
-// Released names.
+// Alias kept for API compatibility.
 pub use Subscriptions as Hub;
 
-/// Bytes of messages that a connection has not taken, beyond which it has lost them.
-const MAX_UNREAD: usize = 32 << 20;
-/// Bytes of all that a connection listens to, and of one name.
-const MAX_NAMES: usize = 4 << 20;
-const LONGEST_NAME: usize = tables::MAX_KEY_BYTES;
-/// What a message or a name takes beside its bytes.
-const FRAME: usize = 128;
-/// Each message's channel is matched with all patterns, in as many steps as both are long, multiplied. So these are the bytes of a
-/// channel, and a byte of a pattern counts so many times.
-pub(crate) const LONGEST_CHANNEL: usize = 1 << 10;
-const PATTERN_WEIGHS: usize = 16;
+/// A subscriber whose backlog exceeds this size loses its messages.
+const MAX_UNREAD_BYTES: usize = 32 << 20;
+/// Maximum total weight of one connection's subscriptions.
+const MAX_SUBSCRIBED_BYTES: usize = 4 << 20;
+const MAX_NAME_BYTES: usize = tables::MAX_KEY_BYTES;
+/// Bytes charged per message or subscription in addition to its length.
+const ENTRY_OVERHEAD: usize = 128;
+/// Each published channel is matched against every pattern, in O(channel × pattern) time. So channel names are kept
+/// short, and each pattern byte is charged [`PATTERN_WEIGHT`] times.
+pub(crate) const MAX_CHANNEL_BYTES: usize = 1 << 10;
+const PATTERN_WEIGHT: usize = 16;
 
-/// What is listened to.
+/// The kind of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// A channel, by its name.
     Channel,
-    /// The channels of a pattern.
+    /// All channels that match a glob pattern.
     Pattern,
-    /// A collection, by the key of its head.
+    /// Changes to a collection, identified by the key of its head record.
     Head,
 }
 
 impl Source {
-    /// What a name counts for.
+    /// The bytes that a subscription counts against the connection's limit.
     fn weight(self, name: &[u8]) -> usize {
-        FRAME + name.len() * if self == Source::Pattern { PATTERN_WEIGHS } else { 1 }
+        ENTRY_OVERHEAD + name.len() * if self == Source::Pattern { PATTERN_WEIGHT } else { 1 }
     }
 }
 
-/// What is published.
+/// A published message.
 #[derive(Debug, Clone)]
 pub struct Message {
-    /// Where.
+    /// The channel name.
     pub channel: Bytes,
-    /// What it says.
+    /// The payload.
     pub text: Bytes,
 }
 
 impl Message {
-    /// One that keeps no other bytes in memory.
+    /// Copies its arguments, so that the message does not keep the read buffer alive.
     pub fn new(channel: &[u8], text: &[u8]) -> Self {
         let (channel, text) = (Bytes::copy_from_slice(channel), Bytes::copy_from_slice(text));
         Message { channel, text }
@@ -65,26 +65,26 @@ impl Message {
 #[derive(Default)]
 struct Inbox {
     unread: Mutex<Unread>,
-    bell: Notify,
+    notify: Notify,
 }
 
 #[derive(Default)]
 struct Unread {
-    /// Each with the pattern that it came by.
+    /// Each message with the pattern that it matched, if any.
     messages: Vec<(Option<Bytes>, Message)>,
     bytes: usize,
     charge: Charge,
 }
 
-/// Who listens to what in one table. An inbox is known by its address.
-type Table = BTreeMap<(Source, Bytes), HashMap<usize, Arc<Inbox>>>;
+/// The subscribers of one table, by subscription. Inboxes are keyed by their address.
+type TableSubscribers = BTreeMap<(Source, Bytes), HashMap<usize, Arc<Inbox>>>;
 
 /// All subscribers of one node.
 #[derive(Default)]
-pub struct Subscriptions(RwLock<HashMap<String, Table>>);
+pub struct Subscriptions(RwLock<HashMap<String, TableSubscribers>>);
 
 impl Subscriptions {
-    fn each(&self, table: &str, channel: &Bytes, mut visit: impl FnMut(Option<&Bytes>, &Inbox)) {
+    fn for_each_subscriber(&self, table: &str, channel: &Bytes, mut visit: impl FnMut(Option<&Bytes>, &Inbox)) {
         let tables = self.0.read();
         let Some(table) = tables.get(table) else { return };
         let named = table.get(&(Source::Channel, channel.clone()));
@@ -99,19 +99,19 @@ impl Subscriptions {
         }
     }
 
-    pub(crate) fn listeners(&self, table: &str, channel: &Bytes) -> usize {
+    pub(crate) fn subscriber_count(&self, table: &str, channel: &Bytes) -> usize {
         let mut count = 0;
-        self.each(table, channel, |_, _| count += 1);
+        self.for_each_subscriber(table, channel, |_, _| count += 1);
         count
     }
 
-    /// Gives a message to all that listen.
+    /// Delivers a message to all matching subscribers.
     pub fn send(&self, table: &str, message: &Message) {
-        self.each(table, &message.channel, |pattern, inbox| {
+        self.for_each_subscriber(table, &message.channel, |pattern, inbox| {
             let mut unread = inbox.unread.lock();
-            let bytes = message.channel.len() + message.text.len() + pattern.map_or(0, Bytes::len) + FRAME;
+            let bytes = message.channel.len() + message.text.len() + pattern.map_or(0, Bytes::len) + ENTRY_OVERHEAD;
             unread.bytes = unread.bytes.saturating_add(bytes);
-            match unread.bytes > MAX_UNREAD || unread.charge.resize(unread.bytes).is_err() {
+            match unread.bytes > MAX_UNREAD_BYTES || unread.charge.resize(unread.bytes).is_err() {
                 true => {
                     *unread = Unread {
                         bytes: usize::MAX,
@@ -120,11 +120,11 @@ impl Subscriptions {
                 }
                 false => unread.messages.push((pattern.cloned(), message.clone())),
             }
-            inbox.bell.notify_one();
+            inbox.notify.notify_one();
         });
     }
 
-    /// Wakes those that wait for collections with these heads.
+    /// Wakes the subscribers of the collections with these head keys.
     pub fn stir(&self, table: &str, heads: Vec<Bytes>) {
         if heads.is_empty() {
             return;
@@ -134,11 +134,11 @@ impl Subscriptions {
         let waiting = heads.into_iter().filter_map(|head| table.get(&(Source::Head, head)));
         waiting
             .flat_map(HashMap::values)
-            .for_each(|inbox| inbox.bell.notify_one());
+            .for_each(|inbox| inbox.notify.notify_one());
     }
 }
 
-/// What one connection listens to in one table, until this is dropped.
+/// One connection's subscriptions in one table. Dropping it unsubscribes from all.
 pub struct Listener {
     subscriptions: Arc<Subscriptions>,
     table: String,
@@ -148,7 +148,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// It listens to nothing yet.
+    /// Creates a subscriber without subscriptions.
     pub fn new(subscriptions: Arc<Subscriptions>, table: &str) -> Self {
         Listener {
             subscriptions,
@@ -159,25 +159,25 @@ impl Listener {
         }
     }
 
-    /// The name of its table.
+    /// The table that the subscriptions are scoped to.
     pub fn table(&self) -> &str {
         &self.table
     }
 
-    /// To how many things it listens.
+    /// The number of subscriptions.
     pub fn count(&self) -> usize {
         self.names.len()
     }
 
-    /// Those of one sort.
+    /// The subscribed names of one kind.
     pub fn names(&self, source: Source) -> Vec<Bytes> {
         let names = self.names.iter().filter(|(of, _)| *of == source);
         names.map(|(_, name)| name.clone()).collect()
     }
 
-    /// Listens to one more.
+    /// Adds a subscription.
     pub fn add(&mut self, source: Source, name: &[u8]) -> Done {
-        if name.len() > LONGEST_NAME || self.bytes + source.weight(name) > MAX_NAMES {
+        if name.len() > MAX_NAME_BYTES || self.bytes + source.weight(name) > MAX_SUBSCRIBED_BYTES {
             return Err(
                 "ERR too many or too long names to wait for: the limits are 16 KiB per name, 4 MiB per connection \
                         and 256 KiB of patterns"
@@ -194,7 +194,7 @@ impl Listener {
         Ok(())
     }
 
-    /// Listens to one no more.
+    /// Removes a subscription.
     pub fn remove(&mut self, source: Source, name: &Bytes) {
         let named = (source, name.clone());
         if !self.names.remove(&named) {
@@ -215,12 +215,12 @@ impl Listener {
         }
     }
 
-    /// Waits until something has happened since the last time.
+    /// Waits for a message or wake-up that arrived after the previous call.
     pub async fn rung(&self) {
-        self.inbox.bell.notified().await;
+        self.inbox.notify.notified().await;
     }
 
-    /// Writes the messages that have come; whether none was lost.
+    /// Appends the pending messages to `out`. Returns false if messages were lost to an overflow.
     pub fn tell(&self, out: &mut Replies) -> bool {
         let unread = std::mem::take(&mut *self.inbox.unread.lock());
         for (pattern, message) in unread.messages {
@@ -231,7 +231,7 @@ impl Listener {
                 .chain([&message.channel, &message.text])
                 .for_each(|word| out.bulk(word));
         }
-        unread.bytes <= MAX_UNREAD
+        unread.bytes <= MAX_UNREAD_BYTES
     }
 }
 

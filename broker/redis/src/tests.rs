@@ -1,4 +1,4 @@
-//! What commands decide, over rows in memory. That Redis answers the same is compared in `compat-tests/redis`.
+//! Command tests over in-memory rows. `compat-tests/redis` compares the replies with a real Redis.
 
 mod trims;
 
@@ -16,15 +16,15 @@ use super::rows::tests::InMemory;
 use super::rows::{Halt, Rows};
 use super::subscriptions::{Listener, Source};
 
-fn words(text: &str) -> Vec<Bytes> {
+fn split_args(text: &str) -> Vec<Bytes> {
     text.split(' ')
         .map(|word| Bytes::copy_from_slice(word.as_bytes()))
         .collect()
 }
 
-/// The answer to a command, in one line.
-pub(crate) fn ask(rows: &mut InMemory, text: &str) -> String {
-    let (words, mut out) = (words(text), Replies::default());
+/// Runs a command and returns its reply on one line.
+pub(crate) fn run(rows: &mut InMemory, text: &str) -> String {
+    let (words, mut out) = (split_args(text), Replies::default());
     let command = Command::of(&words).unwrap_or_else(|halt| panic!("{text}: {halt:?}"));
     let Handler::Rows(does) = command.does else {
         panic!("{text} is not about rows")
@@ -36,14 +36,14 @@ pub(crate) fn ask(rows: &mut InMemory, text: &str) -> String {
     }
 }
 
-pub(crate) fn check(rows: &mut InMemory, answers: &[(&str, &str)]) {
-    for (command, answer) in answers {
-        assert_eq!(ask(rows, command), *answer, "{command}");
+pub(crate) fn check(rows: &mut InMemory, cases: &[(&str, &str)]) {
+    for (command, expected) in cases {
+        assert_eq!(run(rows, command), *expected, "{command}");
     }
 }
 
 #[test]
-fn replies_are_those_recorded_from_redis() {
+fn replies_match_recorded_redis_replies() {
     let mut rows = InMemory::default();
     for line in include_str!("tests/replies.txt")
         .lines()
@@ -55,7 +55,7 @@ fn replies_are_those_recorded_from_redis() {
 }
 
 #[test]
-fn a_dense_hyperloglog_has_the_count_of_redis() {
+fn dense_hyperloglog_count_matches_redis() {
     let elements = Vec::from_iter((0..20_000).map(|number| number.to_string())).join(" ");
     let add = format!("PFADD k {elements}");
     check(
@@ -65,7 +65,7 @@ fn a_dense_hyperloglog_has_the_count_of_redis() {
 }
 
 #[test]
-fn a_value_is_set_as_the_options_say() {
+fn set_honors_its_options() {
     let mut rows = InMemory::default();
     check(
         &mut rows,
@@ -89,7 +89,7 @@ fn a_value_is_set_as_the_options_say() {
 }
 
 #[test]
-fn rows_end_by_the_clock_and_the_conditions() {
+fn keys_expire_and_expire_honors_conditions() {
     let mut rows = InMemory {
         now_ms: 1_000_000,
         ..InMemory::default()
@@ -126,7 +126,7 @@ fn rows_end_by_the_clock_and_the_conditions() {
 }
 
 #[test]
-fn what_fails_has_written_nothing() {
+fn failed_commands_write_nothing() {
     let mut rows = InMemory::default();
     rows.put(&Bytes::from_static(b"t"), Some(Bytes::from_static(b"text")), None)
         .unwrap();
@@ -151,7 +151,7 @@ fn what_fails_has_written_nothing() {
 }
 
 #[test]
-fn the_records_of_a_collection_are_as_the_manual_says() {
+fn collection_records_match_documented_layout() {
     let mut rows = InMemory::default();
     check(&mut rows, &[("HSET k f v", ":1")]);
     let head = rows.rows[&b"k\0k"[..]].0.clone();
@@ -166,7 +166,7 @@ fn the_records_of_a_collection_are_as_the_manual_says() {
 }
 
 #[test]
-fn what_an_ended_collection_leaves_is_nobodys_and_is_not_seen_again() {
+fn expired_collection_records_are_orphaned_and_invisible() {
     let mut rows = InMemory::default();
     let ids = |rows: &InMemory| rows.rows.keys().filter_map(|key| part_of(key)).collect::<BTreeSet<_>>();
     check(
@@ -186,10 +186,10 @@ fn what_an_ended_collection_leaves_is_nobodys_and_is_not_seen_again() {
 }
 
 #[test]
-fn a_collection_that_arrives_is_never_swept_and_never_seen_in_part() {
+fn imported_collection_is_never_orphaned_or_partially_visible() {
     let (mut from, mut to) = (InMemory::default(), InMemory::default());
     let members = Vec::from_iter((0..20).map(|member| format!("{member:0>200}"))).join(" ");
-    // The key of that field ends as a head's does.
+    // This field's record key ends with the same suffix as a head key.
     check(&mut from, &[("HSET h f\0k v", ":1"), ("SET text t", "+OK")]);
     check(
         &mut from,
@@ -198,7 +198,7 @@ fn a_collection_that_arrives_is_never_swept_and_never_seen_in_part() {
             (&format!("SADD s {members}"), ":20"),
         ],
     );
-    let reads = ["HGETALL h", "LRANGE l 0 -1", "SMEMBERS s"].map(|read| (read, ask(&mut from, read)));
+    let reads = ["HGETALL h", "LRANGE l 0 -1", "SMEMBERS s"].map(|read| (read, run(&mut from, read)));
     let mut records = Vec::new();
     for pass in Pass::ALL {
         for (key, (value, _)) in &from.rows {
@@ -213,7 +213,7 @@ fn a_collection_that_arrives_is_never_swept_and_never_seen_in_part() {
             assert_eq!(is_abandoned(&mut to, &id), Ok(false), "after {key:?}");
         }
         for (read, whole) in &reads {
-            let found = ask(&mut to, read);
+            let found = run(&mut to, read);
             assert!(found == "*0" || found == *whole, "after {key:?}: {found}");
         }
     }
@@ -221,7 +221,7 @@ fn a_collection_that_arrives_is_never_swept_and_never_seen_in_part() {
 }
 
 #[test]
-fn scripts_reach_nothing_outside_and_come_to_an_end() {
+fn scripts_are_sandboxed_and_terminate() {
     let mut rows = InMemory::default();
     for (script, answer) in [
         ("return(os.time())", "nonexistent global variable 'os'"),
@@ -251,8 +251,8 @@ fn scripts_reach_nothing_outside_and_come_to_an_end() {
         ("return((('a-b'):gsub('%a',{a='x'}):gsub('b',string.upper)))", "$3 x-B"),
         ("return(redis.call('eval','',0))", "not allowed from script"),
     ] {
-        let found = ask(&mut rows, &format!("EVAL {script} 0"));
-        // On a busy machine its time may be over before it is refused.
+        let found = run(&mut rows, &format!("EVAL {script} 0"));
+        // On a busy machine the script may time out before it hits the expected limit.
         let is_late = found.contains("has run for") && matches!(answer, "takes too long" | "memory");
         assert!(found.contains(answer) || is_late, "{script}: {found}");
     }
@@ -262,7 +262,7 @@ fn scripts_reach_nothing_outside_and_come_to_an_end() {
 fn each_script_gets_new_random_numbers_unless_it_sets_a_seed() {
     let mut rows = InMemory::default();
     let mut distinct = |script: &str| {
-        let answers = (0..20).map(|_| ask(&mut rows, &format!("EVAL {script} 0")));
+        let answers = (0..20).map(|_| run(&mut rows, &format!("EVAL {script} 0")));
         answers.collect::<BTreeSet<_>>().len()
     };
     assert!(distinct("return(math.random(1e9))") > 15);
@@ -273,20 +273,20 @@ fn each_script_gets_new_random_numbers_unless_it_sets_a_seed() {
 fn json_is_decoded_within_the_memory_limit() {
     let mut rows = InMemory::default();
     let json = r#"{"a":[1,-2,2.5,"\u00e9",true,null],"b":{}}"#;
-    let decoded = ask(
+    let decoded = run(
         &mut rows,
         &format!("EVAL return(cjson.encode(cjson.decode(ARGV[1]).a)) 0 {json}"),
     );
     assert!(decoded.ends_with(r#" [1,-2,2.5,"é",true,null]"#), "{decoded}");
-    assert!(ask(&mut rows, "EVAL return(cjson.decode('[1]x')) 0").contains("invalid JSON"));
+    assert!(run(&mut rows, "EVAL return(cjson.decode('[1]x')) 0").contains("invalid JSON"));
     // A decoder that parses the whole text first would report the syntax error at its end.
-    let large = ask(&mut rows, "EVAL return(cjson.decode('['..('[[[]]],'):rep(1e6)..'!')) 0");
+    let large = run(&mut rows, "EVAL return(cjson.decode('['..('[[[]]],'):rep(1e6)..'!')) 0");
     assert!(large.contains("64 MiB") || large.contains("has run for"), "{large}");
 }
 
 #[test]
 fn library_functions_and_the_compiler_stop_at_the_time_limit() {
-    // Going through a table takes long after it has been large, and gives two bytes.
+    // An emptied large table is slow to iterate, but encodes to only two bytes.
     let emptied =
         "local\te,t={},{}for\ti=1,5e5\tdo\te[i]=1\tend;for\ti=1,5e5\tdo\te[i]=nil\tend;for\ti=1,1e5\tdo\tt[i]=e\tend;";
     let chain = format!("do\tlocal\ta;a={}a\tend;", "a\tor\t".repeat(60_000));
@@ -299,7 +299,7 @@ fn library_functions_and_the_compiler_stop_at_the_time_limit() {
         for script in &scripts {
             scope.spawn(move || {
                 let begun = std::time::Instant::now();
-                let found = ask(&mut InMemory::default(), &format!("EVAL {script} 0"));
+                let found = run(&mut InMemory::default(), &format!("EVAL {script} 0"));
                 assert!(found.contains("has run for"), "{}: {found}", &script[..100]);
                 assert!(begun.elapsed().as_secs() < 20, "{}", &script[..100]);
             });
@@ -308,7 +308,7 @@ fn library_functions_and_the_compiler_stop_at_the_time_limit() {
 }
 
 #[test]
-fn what_leaves_a_script_is_bounded_before_it_is_copied() {
+fn script_output_is_size_limited_before_copying() {
     let mut rows = InMemory::default();
     let large = "local\ts=('\\255'):rep(1e3):rep(9e3);";
     for script in [
@@ -318,20 +318,20 @@ fn what_leaves_a_script_is_bounded_before_it_is_copied() {
         "return{ok=s}",
         "redis.call('expire','k',1,s)",
     ] {
-        let found = ask(&mut rows, &format!("EVAL {large}{script} 0"));
+        let found = run(&mut rows, &format!("EVAL {large}{script} 0"));
         assert!(found.len() < 4 << 20, "{script}: {}", found.len());
     }
     for script in [
         format!("{large}return(#cmsgpack.pack(s))"),
         "return(#cjson.encode(('\\1'):rep(2e6)))".to_owned(),
     ] {
-        let found = ask(&mut rows, &format!("EVAL {script} 0"));
+        let found = run(&mut rows, &format!("EVAL {script} 0"));
         assert!(
             found.contains("8 MiB") || found.contains("has run for"),
             "{script}: {found}"
         );
     }
-    let found = ask(&mut rows, "EVAL return( 0");
+    let found = run(&mut rows, "EVAL return( 0");
     assert!(
         found.starts_with("-ERR Error compiling script (new function): user_script:1:"),
         "{found}"
@@ -339,9 +339,9 @@ fn what_leaves_a_script_is_bounded_before_it_is_copied() {
 }
 
 #[test]
-fn matching_channels_with_patterns_is_bounded() {
+fn limits_channel_length_and_total_pattern_size() {
     let long = "c".repeat(1_025);
-    assert!(ask(&mut InMemory::default(), &format!("PUBLISH {long} m")).contains("1 KiB"));
+    assert!(run(&mut InMemory::default(), &format!("PUBLISH {long} m")).contains("1 KiB"));
     let mut listener = Listener::new(Default::default(), "t");
     let is_taken = |number: &u32| {
         listener
@@ -354,26 +354,26 @@ fn matching_channels_with_patterns_is_bounded() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(8))]
 
-    /// Members are long, so that the tree is high.
+    /// Long members make the tree several levels deep.
     #[test]
-    fn a_sorted_set_keeps_its_order_and_leaves_nothing(steps in proptest::collection::vec((0..150_u8, -20..20_i8, 0..4_u8), 0..400)) {
+    fn sorted_set_matches_model_order_and_leaks_no_records(steps in proptest::collection::vec((0..150_u8, -20..20_i8, 0..4_u8), 0..400)) {
         let (mut rows, mut model) = (InMemory::default(), BTreeMap::new());
         for (member, score, what) in steps {
             let member = format!("{member:0>300}");
             match what {
-                0 => prop_assert_eq!(ask(&mut rows, &format!("ZREM z {member}")) == ":1", model.remove(&member).is_some()),
-                _ => prop_assert_eq!(ask(&mut rows, &format!("ZADD z {score} {member}")) == ":1", model.insert(member, score).is_none()),
+                0 => prop_assert_eq!(run(&mut rows, &format!("ZREM z {member}")) == ":1", model.remove(&member).is_some()),
+                _ => prop_assert_eq!(run(&mut rows, &format!("ZADD z {score} {member}")) == ":1", model.insert(member, score).is_none()),
             }
         }
         let mut order: Vec<_> = model.iter().map(|(member, score)| (score, member)).collect();
         order.sort();
         for (rank, (_, member)) in order.iter().enumerate() {
-            prop_assert_eq!(ask(&mut rows, &format!("ZRANK z {member}")), format!(":{rank}"));
-            prop_assert_eq!(ask(&mut rows, &format!("ZRANGE z {rank} {rank}")), format!("*1 $300 {member}"));
+            prop_assert_eq!(run(&mut rows, &format!("ZRANK z {member}")), format!(":{rank}"));
+            prop_assert_eq!(run(&mut rows, &format!("ZRANGE z {rank} {rank}")), format!("*1 $300 {member}"));
         }
         // Popping all at once would leave the records to the sweeper.
-        ask(&mut rows, &format!("ZPOPMIN z {}", order.len().saturating_sub(1)));
-        ask(&mut rows, "ZPOPMIN z");
+        run(&mut rows, &format!("ZPOPMIN z {}", order.len().saturating_sub(1)));
+        run(&mut rows, "ZPOPMIN z");
         prop_assert!(rows.rows.keys().all(|key| *key == MARK));
     }
 }

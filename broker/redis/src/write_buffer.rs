@@ -4,18 +4,18 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-/// What the table counts for a record beside its key and value. It also covers the memory that a record takes here.
+/// The table's per-record overhead in a batch. It also covers a record's memory in this buffer.
 const RECORD_OVERHEAD: usize = 128;
 
 /// A record to be written, or deleted if it has no value.
 #[derive(Debug, Clone)]
-pub(crate) struct Buffered {
+pub(crate) struct BufferedWrite {
     pub(crate) value: Option<Bytes>,
-    pub(crate) ends_ms: Option<i64>,
+    pub(crate) expires_ms: Option<i64>,
     sequence: u64,
 }
 
-impl Buffered {
+impl BufferedWrite {
     pub(crate) fn size(&self, key: &[u8]) -> usize {
         Self::size_of(key, self.value.as_deref().unwrap_or_default())
     }
@@ -29,7 +29,7 @@ impl Buffered {
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffer {
     /// One for each open savepoint, the innermost last.
-    layers: Vec<HashMap<Bytes, Buffered>>,
+    layers: Vec<HashMap<Bytes, BufferedWrite>>,
     sequence: u64,
     bytes: usize,
 }
@@ -63,16 +63,16 @@ impl WriteBuffer {
         }
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&Buffered> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&BufferedWrite> {
         self.layers.iter().rev().find_map(|layer| layer.get(key))
     }
 
-    pub(crate) fn put(&mut self, key: &Bytes, value: Option<Bytes>, ends_ms: Option<i64>) {
+    pub(crate) fn put(&mut self, key: &Bytes, value: Option<Bytes>, expires_ms: Option<i64>) {
         self.sequence += 1;
         let sequence = self.sequence;
-        let write = Buffered {
+        let write = BufferedWrite {
             value,
-            ends_ms,
+            expires_ms,
             sequence,
         };
         self.bytes += write.size(key);
@@ -81,7 +81,7 @@ impl WriteBuffer {
     }
 
     /// The current write of each key, in no order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Buffered)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &BufferedWrite)> {
         self.layers.iter().enumerate().flat_map(|(depth, layer)| {
             let inner = &self.layers[depth + 1..];
             layer
@@ -91,7 +91,7 @@ impl WriteBuffer {
     }
 
     /// Takes the writes of the outermost savepoint, in the order in which they were made. The savepoint stays open.
-    pub(crate) fn drain(&mut self) -> Vec<(Bytes, Buffered)> {
+    pub(crate) fn drain(&mut self) -> Vec<(Bytes, BufferedWrite)> {
         assert_eq!(self.depth(), 1, "inner savepoints are closed");
         let mut writes: Vec<_> = self.layers[0].drain().collect();
         writes.sort_unstable_by_key(|(_, write)| write.sequence);

@@ -9,22 +9,22 @@ use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType};
 
 use super::TOPIC;
 
-/// The rules, for one request.
-pub(super) struct Permit {
+/// ACL checks and audit events for one request.
+pub(super) struct RequestAuthorizer {
     access: Arc<Access>,
     audit: Arc<Audit>,
-    /// `None` at a port that asks nobody, which serves only where there are no rules.
-    visitor: Option<Caller>,
+    /// `None` on an unauthenticated port, which serves the registry only if ACLs are disabled.
+    caller: Option<Caller>,
 }
 
-impl Permit {
-    pub(super) fn new(access: Arc<Access>, audit: Arc<Audit>, visitor: Option<Caller>) -> Self {
-        Permit { access, audit, visitor }
+impl RequestAuthorizer {
+    pub(super) fn new(access: Arc<Access>, audit: Arc<Audit>, caller: Option<Caller>) -> Self {
+        RequestAuthorizer { access, audit, caller }
     }
 
-    /// Tells the audit log of a change.
-    pub(super) fn note(&self, change: &Change, ending: Ending<'_>) {
-        let Some(visitor) = self.visitor.as_ref().filter(|_| self.audit.target().is_some()) else {
+    /// Records a change in the audit log.
+    pub(super) fn audit_change(&self, change: &Change, ending: Ending<'_>) {
+        let Some(caller) = self.caller.as_ref().filter(|_| self.audit.target().is_some()) else {
             return;
         };
         let resource = change.subject.as_ref().map(|subject| format!("Subject:{subject}"));
@@ -35,48 +35,48 @@ impl Permit {
             client_id: None,
             ending,
         };
-        self.audit.act_as(Kind::Act, visitor.info(), act);
+        self.audit.act_as(Kind::Act, caller.info(), act);
     }
 
-    fn may(&self, operation: Operation, topic: &str) -> bool {
-        let may = |visitor: &Caller| self.access.may(visitor.info(), operation, ResourceType::Topic, topic);
-        self.visitor.as_ref().is_none_or(may)
+    fn is_allowed(&self, operation: Operation, topic: &str) -> bool {
+        let may = |caller: &Caller| self.access.may(caller.info(), operation, ResourceType::Topic, topic);
+        self.caller.as_ref().is_none_or(may)
     }
 }
 
-impl Permissions for Permit {
+impl Permissions for RequestAuthorizer {
     fn sees(&self, subject: &str) -> bool {
-        self.may(Operation::Describe, topic_of(subject)) || self.may(Operation::Read, TOPIC)
+        self.is_allowed(Operation::Describe, topic_of(subject)) || self.is_allowed(Operation::Read, TOPIC)
     }
 
     fn demand(&self, need: Need, subject: Option<&str>) -> Result<(), ApiError> {
-        let (operation, word) = match need {
+        let (operation, verb) = match need {
             Need::Read if subject.is_none_or(|subject| self.sees(subject)) => return Ok(()),
             Need::Read => (Operation::Describe, "describe"),
             Need::Register => (Operation::Write, "write"),
             Need::Delete => (Operation::Delete, "delete"),
             Need::Configure => (Operation::AlterConfigs, "alter the settings of"),
         };
-        // Who may read and write the registry's topic can do anything there.
-        let has_topic = self.may(Operation::Read, TOPIC) && self.may(Operation::Write, TOPIC);
-        let Some(visitor) = self.visitor.as_ref().filter(|_| !has_topic) else {
+        // Read and Write on the registry's topic grant every registry operation.
+        let has_topic = self.is_allowed(Operation::Read, TOPIC) && self.is_allowed(Operation::Write, TOPIC);
+        let Some(caller) = self.caller.as_ref().filter(|_| !has_topic) else {
             return Ok(());
         };
         let (kind, name, resource) = match subject.map(topic_of) {
             Some(topic) => (ResourceType::Topic, topic, format!("the topic '{topic}'")),
             None => (ResourceType::Cluster, CLUSTER, "the cluster".to_owned()),
         };
-        if self.access.allows(visitor.info(), operation, kind, name) {
+        if self.access.allows(caller.info(), operation, kind, name) {
             return Ok(());
         }
-        let principal = &visitor.info().identity().principal;
+        let principal = &caller.info().identity().principal;
         Err(Code::Denied.because(format!(
-            "{principal} is not allowed to {word} {resource}: `weir acl check` shows which ACL applies"
+            "{principal} is not allowed to {verb} {resource}: `weir acl check` shows which ACL applies"
         )))
     }
 }
 
-/// Any other subject goes by the rules of a topic with its whole name, whether there is one or not.
+/// The topic whose ACLs apply to `subject`: its name without any `-key` or `-value` suffix. The topic need not exist.
 fn topic_of(subject: &str) -> &str {
     subject
         .strip_suffix("-value")

@@ -8,90 +8,88 @@ use schemas::registry::{ApiError, State};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::topic::{TopicError, TopicPosition};
-use super::{PATIENCE, PAUSE, Registry, failed};
+use super::{RETRY_BACKOFF, RETRY_TIMEOUT, Registry, store_error};
 
 const LOG_TARGET: &str = "broker::registry::known";
 
-/// The longest pause between two tries to read.
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const MAX_RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A snapshot of the registry.
 #[derive(Default, Clone)]
 pub(super) struct RegistryCache {
     pub(super) state: Arc<State>,
-    /// Behind the last record that it has; `None` while there is no topic.
-    pub(super) place: Option<TopicPosition>,
-    /// It has all that was answered before this moment, anywhere. `None` where it is known to lack something.
+    /// The position after the last applied record. `None` if the topic does not exist.
+    pub(super) position: Option<TopicPosition>,
+    /// The cache has every write that any node acknowledged before this time. `None` if it is known to be stale.
     pub(super) as_of: Option<Instant>,
 }
 
 impl Registry {
-    /// With all that was answered by now, at any node.
-    pub(super) async fn fresh(self: &Arc<Self>) -> Result<Arc<RegistryCache>, ApiError> {
-        let (this, asked) = (self.clone(), Instant::now());
-        // A long reading goes on when who has asked for it does not wait.
-        let reading = self.runtime.spawn(async move {
-            let turn = timeout(PATIENCE, this.reading.lock()).await;
-            let _turn = turn.map_err(|_| failed("its topic is still loading"))?;
-            let known = this.known.load_full();
-            if known.as_of.is_some_and(|as_of| as_of > asked) {
-                return Ok(known);
+    /// Catches up with the topic. The result includes every write that any node acknowledged before the call.
+    pub(super) async fn refresh(self: &Arc<Self>) -> Result<Arc<RegistryCache>, ApiError> {
+        let (this, requested_at) = (self.clone(), Instant::now());
+        // Spawned so that a long catch-up continues if the caller is cancelled.
+        let task = self.runtime.spawn(async move {
+            let guard = timeout(RETRY_TIMEOUT, this.refresh_lock.lock()).await;
+            let _guard = guard.map_err(|_| store_error("its topic is still loading"))?;
+            let cache = this.cache.load_full();
+            if cache.as_of.is_some_and(|as_of| as_of > requested_at) {
+                return Ok(cache);
             }
-            let read = this.read_patiently(known, asked + PATIENCE).await;
+            let read = this.read_with_retries(cache, requested_at + RETRY_TIMEOUT).await;
             this.is_failing.store(read.is_err(), Relaxed);
-            read.inspect(|known| this.known.store(known.clone()))
+            read.inspect(|cache| this.cache.store(cache.clone()))
         });
-        reading.await.map_err(failed)?
+        task.await.map_err(store_error)?
     }
 
-    /// Has it read, and does not wait for that.
-    pub(super) fn renew(self: &Arc<Self>) {
-        if !self.is_renewing.swap(true, Relaxed) {
+    pub(super) fn refresh_in_background(self: &Arc<Self>) {
+        if !self.is_refreshing.swap(true, Relaxed) {
             let this = self.clone();
             self.runtime.spawn(async move {
-                if let Err(refusal) = this.fresh().await {
+                if let Err(refusal) = this.refresh().await {
                     tracing::warn!(target: LOG_TARGET, %refusal, "cannot refresh the schema registry: validating values against the \
                         cached schemas");
-                    // Else each batch would ask again, and have a line in the log.
-                    sleep(LONGEST_PAUSE).await;
+                    // Without a pause, every produced batch would trigger a refresh and a log line.
+                    sleep(MAX_RETRY_BACKOFF).await;
                 }
-                this.is_renewing.store(false, Relaxed);
+                this.is_refreshing.store(false, Relaxed);
             });
         }
     }
 
-    /// This node has changed the topic.
-    pub(super) fn outdate(&self) {
-        self.known.rcu(|known| RegistryCache {
+    /// Marks the cache as stale after this node has written to the topic.
+    pub(super) fn invalidate(&self) {
+        self.cache.rcu(|cache| RegistryCache {
             as_of: None,
-            ..RegistryCache::clone(known)
+            ..RegistryCache::clone(cache)
         });
     }
 
-    async fn read_patiently(
+    async fn read_with_retries(
         &self,
-        known: Arc<RegistryCache>,
+        cache: Arc<RegistryCache>,
         deadline: Instant,
     ) -> Result<Arc<RegistryCache>, ApiError> {
-        let mut pause = PAUSE;
+        let mut pause = RETRY_BACKOFF;
         loop {
-            match self.read_on(RegistryCache::clone(&known)).await {
-                Ok(known) => return Ok(Arc::new(known)),
-                Err(TopicError::Lasting(refusal)) => return Err(refusal),
-                Err(TopicError::Passing(why) | TopicError::Unanswered(why)) => {
+            match self.read_to_end(RegistryCache::clone(&cache)).await {
+                Ok(cache) => return Ok(Arc::new(cache)),
+                Err(TopicError::Fatal(error)) => return Err(error),
+                Err(TopicError::Retriable(reason) | TopicError::InDoubt(reason)) => {
                     self.is_failing.store(true, Relaxed);
                     if Instant::now() >= deadline {
-                        return Err(failed(why));
+                        return Err(store_error(reason));
                     }
                 }
-                Err(TopicError::Moved) => {}
+                Err(TopicError::Conflict) => {}
             }
             sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            pause = (pause * 2).min(MAX_RETRY_BACKOFF);
         }
     }
 
-    async fn read_on(&self, mut known: RegistryCache) -> Result<RegistryCache, TopicError> {
+    async fn read_to_end(&self, mut cache: RegistryCache) -> Result<RegistryCache, TopicError> {
         loop {
             let as_of = Some(Instant::now());
             let Some((start, end)) = self.topic.bounds().await? else {
@@ -100,21 +98,21 @@ impl Registry {
                     ..RegistryCache::default()
                 });
             };
-            let from = known
-                .place
-                .filter(|place| place.topic == end.topic && (start..=end.offset).contains(&place.offset));
+            let from = cache
+                .position
+                .filter(|position| position.topic == end.topic && (start..=end.offset).contains(&position.offset));
             if from.is_none() {
-                known = RegistryCache::default();
+                cache = RegistryCache::default();
             }
-            let first = from.map_or(start, |place| place.offset);
-            let apply = |key: &[u8], value: Option<&[u8]>| Arc::make_mut(&mut known.state).apply(key, value);
-            let has_all = self.topic.read(first, end.offset, apply).await? == end.offset - first;
-            known.place = Some(end);
-            match (has_all, from) {
-                (true, _) => return Ok(RegistryCache { as_of, ..known }),
-                // The cleaner has been there, and may have taken the removal of something that is known here.
-                (false, Some(_)) => known = RegistryCache::default(),
-                // What it has taken may have been replaced behind the end that was asked for.
+            let first = from.map_or(start, |position| position.offset);
+            let apply = |key: &[u8], value: Option<&[u8]>| Arc::make_mut(&mut cache.state).apply(key, value);
+            let has_no_gaps = self.topic.read(first, end.offset, apply).await? == end.offset - first;
+            cache.position = Some(end);
+            match (has_no_gaps, from) {
+                (true, _) => return Ok(RegistryCache { as_of, ..cache }),
+                // Compaction may have removed the tombstone of a cached entry, so the cache is rebuilt.
+                (false, Some(_)) => cache = RegistryCache::default(),
+                // Compacted records may have been superseded after `end`, so reading continues.
                 (false, None) => {}
             }
         }

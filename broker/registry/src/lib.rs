@@ -1,10 +1,12 @@
-//! The schema registry's shell: its [`topic`], what this node [caches](cache) of that, its paths ([`http`], [`authorization`]), and the
-//! [`values`] that are checked and shown by it, also as [`rows`] of tables. What is decided, `schemas::registry` decides.
+//! The schema registry's I/O layer: its [`topic`], this node's [`cache`] of it, the REST API ([`http`],
+//! [`authorization`]), and validation and decoding of record [`values`] and table [`rows`]. The state machine is
+//! `schemas::registry`.
 //!
-//! Invariant: no node leads the registry. Each answers by all that was committed when it was asked, and a change is appended only right
-//! behind the records that it was decided on: the topic's leader sees to that (`api/produce/conditional`). So no id is given twice.
+//! Invariant: the registry has no leader. Every node serves a request from all records committed before it arrived. A
+//! change is appended only if the topic still ends at the offset that it was computed from, which the partition leader
+//! enforces (`api/produce/conditional`). So no schema id is assigned twice.
 //!
-//! Until it is asked something it has no topic, connection or task.
+//! The topic, connections and tasks are created lazily.
 
 #![forbid(unsafe_code)]
 
@@ -32,7 +34,7 @@ use weir_network::authorization::Access;
 use weir_network::broker_context::BrokerContext;
 use weir_network::internal_client::InternalClient;
 
-use authorization::Permit;
+use authorization::RequestAuthorizer;
 use cache::RegistryCache;
 use topic::{Topic, TopicError};
 
@@ -41,37 +43,36 @@ pub use schemas::registry::is_path;
 pub use topic::{AT_END, TOPIC, grow, is_ours};
 pub use values::{Demand, NotTaken};
 
-/// So long a request is tried while the topic has no leader, or others write first.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Between two tries.
-const PAUSE: Duration = Duration::from_millis(20);
-/// Requests that are decided on at a time, each on a thread.
-const DECIDING: usize = 4;
-/// Threads that look at values which take long, beside those of Kafka's producers.
-const LOOKING: usize = 2;
+/// How long a request is retried while the topic has no leader or writes conflict.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// Maximum requests evaluated concurrently, each on a blocking thread.
+const REQUEST_THREADS: usize = 4;
+/// Maximum threads for slow value validation and conversion, not counting those that serve Kafka producers.
+const VALUE_THREADS: usize = 2;
 
-/// The registry, as this node serves it.
+/// This node's instance of the schema registry.
 pub struct Registry {
     topic: Topic,
     access: Arc<Access>,
     audit: Arc<Audit>,
-    /// Its connections live there, whichever thread asks.
+    /// The runtime that owns the registry's connections, regardless of the calling thread.
     runtime: Handle,
-    known: ArcSwap<RegistryCache>,
-    parsed: SchemaCache,
-    /// One reads the topic at a time, for all who wait.
-    reading: Mutex<()>,
-    /// The last one could not.
+    cache: ArcSwap<RegistryCache>,
+    parsed_schemas: SchemaCache,
+    /// Serializes refreshes, so that one read of the topic serves all waiters.
+    refresh_lock: Mutex<()>,
+    /// The last refresh failed.
     is_failing: AtomicBool,
-    /// Somebody reads it whom nobody waits for.
-    is_renewing: AtomicBool,
-    /// The last one who has waited for the schema of a row has given up.
-    was_awaited_in_vain: AtomicBool,
-    /// One changes it at a time here: the others would only find that its end has moved.
-    writing: Mutex<()>,
-    deciding: Arc<Semaphore>,
-    looking: Arc<Semaphore>,
-    missed: parking_lot::Mutex<values::MissingIds>,
+    /// A background refresh is running.
+    is_refreshing: AtomicBool,
+    /// The last refresh on behalf of a table row failed or timed out.
+    row_refresh_failed: AtomicBool,
+    /// Serializes this node's writes, which would otherwise only conflict with each other.
+    write_lock: Mutex<()>,
+    request_permits: Arc<Semaphore>,
+    value_permits: Arc<Semaphore>,
+    missing_ids: parking_lot::Mutex<values::MissingIds>,
 }
 
 /// A broker with a schema registry.
@@ -81,71 +82,71 @@ pub trait RegistryContext: BrokerContext {
 }
 
 impl Registry {
-    /// To be called on the runtime that is to read and write its topic.
-    pub fn new(context: &impl BrokerContext, inside: Arc<InternalClient>) -> Arc<Self> {
+    /// Call this on the runtime that should run the registry's I/O.
+    pub fn new(context: &impl BrokerContext, client: Arc<InternalClient>) -> Arc<Self> {
         let replicas = context.config().offsets.topic_replication_factor;
         Arc::new(Registry {
-            topic: Topic::new(context.node().clone(), inside, replicas),
+            topic: Topic::new(context.node().clone(), client, replicas),
             access: context.access().clone(),
             audit: context.audit().clone(),
             runtime: Handle::current(),
-            known: ArcSwap::default(),
-            parsed: SchemaCache::default(),
-            reading: Mutex::default(),
+            cache: ArcSwap::default(),
+            parsed_schemas: SchemaCache::default(),
+            refresh_lock: Mutex::default(),
             is_failing: AtomicBool::new(false),
-            is_renewing: AtomicBool::new(false),
-            was_awaited_in_vain: AtomicBool::new(false),
-            writing: Mutex::default(),
-            deciding: Arc::new(Semaphore::new(DECIDING)),
-            looking: Arc::new(Semaphore::new(LOOKING)),
-            missed: parking_lot::Mutex::default(),
+            is_refreshing: AtomicBool::new(false),
+            row_refresh_failed: AtomicBool::new(false),
+            write_lock: Mutex::default(),
+            request_permits: Arc::new(Semaphore::new(REQUEST_THREADS)),
+            value_permits: Arc::new(Semaphore::new(VALUE_THREADS)),
+            missing_ids: parking_lot::Mutex::default(),
         })
     }
 
     /// The broker's client of its own cluster.
     #[doc(hidden)]
     pub fn internal_client(&self) -> &Arc<InternalClient> {
-        &self.topic.inside
+        &self.topic.internal_client
     }
 
     /// The response body of a `GET` of one of the API's paths, under the caller's ACLs.
     pub async fn get(self: &Arc<Self>, path: &str, caller: Caller) -> Result<String, ApiError> {
         self.clone()
-            .answer(Request::new("GET", path, Vec::new())?, Some(caller))
+            .handle(Request::new("GET", path, Vec::new())?, Some(caller))
             .await
     }
 
-    /// The body of the answer. No visitor: the port asks nobody who he is, and nothing is refused to anybody.
-    async fn answer(self: Arc<Self>, request: Request, visitor: Option<Caller>) -> Result<String, ApiError> {
+    /// Handles a request and returns the response body. Without a `caller` (an unauthenticated port), no ACLs apply.
+    async fn handle(self: Arc<Self>, request: Request, caller: Option<Caller>) -> Result<String, ApiError> {
         let request = Arc::new(request);
-        let permit = Arc::new(Permit::new(self.access.clone(), self.audit.clone(), visitor));
-        let known = self.fresh().await?;
-        let decision = self.decided(&request, &known, &permit).await?;
+        let authorizer = Arc::new(RequestAuthorizer::new(self.access.clone(), self.audit.clone(), caller));
+        let cache = self.refresh().await?;
+        let decision = self.evaluate(&request, &cache, &authorizer).await?;
         if decision.change.is_none() {
             return Ok(decision.answer);
         }
-        // It goes on, and is noted, when its client goes.
+        // Spawned so that the write completes and is audited even if the client disconnects.
         let runtime = self.runtime.clone();
-        let changing = runtime.spawn(async move { self.change(&request, &permit, known, decision).await });
-        changing.await.map_err(failed)?
+        let task = runtime.spawn(async move { self.commit_change(&request, &authorizer, cache, decision).await });
+        task.await.map_err(store_error)?
     }
 
-    /// Appends what was decided, and decides anew as often as others have written first.
-    async fn change(
+    /// Appends the decision's records. After each conflict, refreshes the cache and evaluates the request again.
+    async fn commit_change(
         self: &Arc<Self>,
         request: &Arc<Request>,
-        permit: &Arc<Permit>,
-        mut known: Arc<RegistryCache>,
+        authorizer: &Arc<RequestAuthorizer>,
+        mut cache: Arc<RegistryCache>,
         mut decision: Decision,
     ) -> Result<String, ApiError> {
-        let deadline = Instant::now() + PATIENCE;
-        let late = |why: &str| Code::TimedOut.because(format!("Timed out updating the registry: {why}"));
-        let _turn = timeout_at(deadline, self.writing.lock())
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let timed_out = |reason: &str| Code::TimedOut.because(format!("Timed out updating the registry: {reason}"));
+        let _guard = timeout_at(deadline, self.write_lock.lock())
             .await
-            .map_err(|_| late("earlier writes are still in progress"))?;
-        // Those that were sent without an answer. Any of them may be in the topic, or may still get there.
-        let mut doubted: Vec<(String, Change)> = Vec::new();
-        let refusal = loop {
+            .map_err(|_| timed_out("earlier writes are still in progress"))?;
+        // Appends that got no response. Any of them may have been committed, or may still be.
+        let mut in_doubt: Vec<(String, Change)> = Vec::new();
+        let error = loop {
             let Decision {
                 answer,
                 change: Some(change),
@@ -153,86 +154,87 @@ impl Registry {
             else {
                 return Ok(decision.answer);
             };
-            let why = match self.topic.append(known.place, &change.records).await {
-                Ok(()) => return Ok(self.done(permit, &change, answer)),
-                Err(TopicError::Lasting(refusal)) => {
-                    permit.note(&change, Ending::Failed(&refusal.message));
-                    break refusal;
+            let reason = match self.topic.append(cache.position, &change.records).await {
+                Ok(()) => return Ok(self.finish_change(authorizer, &change, answer)),
+                Err(TopicError::Fatal(error)) => {
+                    authorizer.audit_change(&change, Ending::Failed(&error.message));
+                    break error;
                 }
-                Err(TopicError::Passing(why)) => why,
-                Err(TopicError::Unanswered(why)) => {
-                    if !doubted.iter().any(|(_, before)| before.records == change.records) {
-                        doubted.push((answer, change));
+                Err(TopicError::Retriable(reason)) => reason,
+                Err(TopicError::InDoubt(reason)) => {
+                    if !in_doubt.iter().any(|(_, before)| before.records == change.records) {
+                        in_doubt.push((answer, change));
                     }
-                    why
+                    reason
                 }
-                Err(TopicError::Moved) => "too many concurrent writes".to_owned(),
+                Err(TopicError::Conflict) => "too many concurrent writes".to_owned(),
             };
             if Instant::now() >= deadline {
-                break late(&why);
+                break timed_out(&reason);
             }
-            let before = known.place;
-            known = match self.fresh().await {
-                Ok(known) => known,
-                Err(refusal) => break refusal,
+            let before = cache.position;
+            cache = match self.refresh().await {
+                Ok(cache) => cache,
+                Err(error) => break error,
             };
-            if let Some((answer, change)) = doubted.extract_if(.., |(_, it)| known.state.has(&it.records)).next() {
-                return Ok(self.done(permit, &change, answer));
+            if let Some((answer, change)) = in_doubt.extract_if(.., |(_, it)| cache.state.has(&it.records)).next() {
+                return Ok(self.finish_change(authorizer, &change, answer));
             }
-            if known.place == before {
-                sleep(PAUSE).await;
+            if cache.position == before {
+                sleep(RETRY_BACKOFF).await;
             }
-            decision = match self.decided(request, &known, permit).await {
+            decision = match self.evaluate(request, &cache, authorizer).await {
                 Ok(decision) => decision,
-                Err(refusal) => break refusal,
+                Err(error) => break error,
             };
         };
-        let Some((_, change)) = doubted.last() else {
-            return Err(refusal);
+        let Some((_, change)) = in_doubt.last() else {
+            return Err(error);
         };
-        permit.note(change, Ending::Unknown);
-        Err(refusal.code.because(format!(
-            "{refusal}. The change may have been applied: check before you retry"
+        authorizer.audit_change(change, Ending::Unknown);
+        Err(error.code.because(format!(
+            "{error}. The change may have been applied: check before you retry"
         )))
     }
 
-    fn done(self: &Arc<Self>, permit: &Permit, change: &Change, answer: String) -> String {
-        permit.note(change, Ending::Done);
-        // Serializers that register a schema do not show the response.
-        let response: serde_json::Value = serde_json::from_str(&answer).unwrap_or_default();
+    fn finish_change(self: &Arc<Self>, authorizer: &RequestAuthorizer, change: &Change, body: String) -> String {
+        authorizer.audit_change(change, Ending::Done);
+        // Logs the warnings, because serializers that register a schema do not show the response.
+        let response: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
         if let Some(warnings) = response.get("warnings") {
             tracing::warn!(target: "broker::registry", subject = change.subject, %warnings, "registered a schema change that may be unsafe");
         }
-        self.outdate();
-        answer
+        self.invalidate();
+        body
     }
 
-    async fn decided(
+    async fn evaluate(
         self: &Arc<Self>,
         request: &Arc<Request>,
-        known: &RegistryCache,
-        permit: &Arc<Permit>,
+        cache: &RegistryCache,
+        authorizer: &Arc<RequestAuthorizer>,
     ) -> Result<Decision, ApiError> {
-        let (this, request, state, permit) = (self.clone(), request.clone(), known.state.clone(), permit.clone());
+        let (this, request, state, authorizer) =
+            (self.clone(), request.clone(), cache.state.clone(), authorizer.clone());
         let work = move || match this.topic.has_only_current_readers() {
-            true => decide(&request, &state, &this.parsed, &*permit),
-            false => decide_before_upgrade(&request, &state, &this.parsed, &*permit, NEEDS_LEVEL_2),
+            true => decide(&request, &state, &this.parsed_schemas, &*authorizer),
+            false => decide_before_upgrade(&request, &state, &this.parsed_schemas, &*authorizer, NEEDS_LEVEL_2),
         };
-        self.on_thread(&self.deciding, work).await?
+        self.run_blocking(&self.request_permits, work).await?
     }
 
-    /// Does what may take long, when it has one of these turns.
-    async fn on_thread<T: Send + 'static>(
+    /// Acquires a permit, then runs `work` on a blocking thread.
+    async fn run_blocking<T: Send + 'static>(
         &self,
-        turns: &Arc<Semaphore>,
+        permits: &Arc<Semaphore>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let turn = turns.clone().acquire_owned().await.map_err(failed)?;
-        let working = self.runtime.spawn_blocking(move || {
-            let _turn = turn;
+        let permit = permits.clone().acquire_owned().await.map_err(store_error)?;
+        let task = self.runtime.spawn_blocking(move || {
+            let _permit = permit;
             work()
         });
-        working.await.map_err(failed)
+        task.await.map_err(store_error)
     }
 }
 
@@ -242,6 +244,6 @@ impl fmt::Debug for Registry {
     }
 }
 
-fn failed(why: impl fmt::Display) -> ApiError {
-    Code::StoreFailed.because(format!("The registry is unavailable: {why}"))
+fn store_error(reason: impl fmt::Display) -> ApiError {
+    Code::StoreFailed.because(format!("The registry is unavailable: {reason}"))
 }

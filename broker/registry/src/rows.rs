@@ -1,7 +1,8 @@
-//! Rows of tables with `kv.value=schema`: read by the schema that each names, written with the latest one of the topic's subject.
+//! Rows of tables with `kv.value=schema`. A row is decoded with the schema whose id it carries, and encoded with the
+//! latest schema of the topic's subject.
 //!
-//! Invariant: a schema is said to be missing, and a row not to fit the latest one, only by a state that has all that was registered
-//! before.
+//! Invariant: a missing schema, or a mismatch with the latest schema, is reported only after the cache has caught up
+//! with all earlier registrations.
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,41 +21,42 @@ use super::cache::RegistryCache;
 use super::values::subject;
 use super::{Registry, TOPIC};
 
-/// So long a row waits for the registry's topic, which may be without a leader just after a start.
-const WAITED_FOR: Duration = Duration::from_secs(10);
-const NOT_AT_HAND: &str = "its schema is not known on this node: try again, or read the row over HTTP for details";
+/// How long a row waits for the registry's topic, which may have no leader just after startup.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
+const SCHEMA_NOT_CACHED: &str =
+    "its schema is not known on this node: try again, or read the row over HTTP for details";
 
 impl Schemas for Registry {
     fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
-        let known = self.known.load();
-        let row = Values::briefly(&known.state, &self.parsed).row_of(value);
+        let cache = self.cache.load();
+        let row = Values::briefly(&cache.state, &self.parsed_schemas).row_of(value);
         if matches!(row, Err(ValueError::Unknown { .. })) {
-            // For the rows that follow. It is read once a second at most.
-            self.is_current(&known);
+            // Starts a background refresh for later rows, at most once a second.
+            self.is_current(&cache);
         }
         row.ok().map(Bytes::from)
     }
 
     fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, SchemaError> {
-        let by = |known: &RegistryCache| Values::new(&known.state, &self.parsed, value.len()).row_of(value);
-        let known = self.known.load_full();
-        // An id keeps its meaning, so an old state serves while it is renewed.
-        self.is_current(&known);
-        let row = match by(&known) {
-            Err(ValueError::Unknown { .. }) => by(&*self.wait_here().map_err(SchemaError::Away)?),
+        let decode = |cache: &RegistryCache| Values::new(&cache.state, &self.parsed_schemas, value.len()).row_of(value);
+        let cache = self.cache.load_full();
+        // A schema id never changes its meaning, so a stale cache is usable during the refresh.
+        self.is_current(&cache);
+        let row = match decode(&cache) {
+            Err(ValueError::Unknown { .. }) => decode(&*self.refresh_blocking().map_err(SchemaError::Away)?),
             row => row,
         };
-        row.map(Bytes::from).map_err(|unfit| match unfit {
+        row.map(Bytes::from).map_err(|error| match error {
             ValueError::Unknown { .. } | ValueError::Unparsed(..) => SchemaError::NoSchema(format!(
-                "{unfit}. Import that schema with its id, or delete or rewrite the row"
+                "{error}. Import that schema with its id, or delete or rewrite the row"
             )),
-            unfit => SchemaError::Unfit(unfit.to_string()),
+            error => SchemaError::Unfit(error.to_string()),
         })
     }
 
     fn know_all(self: Arc<Self>) {
-        // Who needs a schema is told why it is missing.
-        let _ = self.wait_here();
+        // An error is reported later, to the reader that needs a missing schema.
+        let _ = self.refresh_blocking();
     }
 
     fn value(
@@ -63,20 +65,20 @@ impl Schemas for Registry {
         row: Bytes,
         before: Option<Bytes>,
     ) -> Pin<Box<dyn Future<Output = model::Result<Bytes>> + Send>> {
-        Box::pin(self.write(Unwritten { topic, row, before }))
+        Box::pin(self.encode_row(RowToEncode { topic, row, before }))
     }
 }
 
-/// A row on its way to a topic.
+/// A row to encode for a topic, with its previous value.
 #[derive(Clone)]
-struct Unwritten {
+struct RowToEncode {
     topic: Arc<str>,
     row: Bytes,
     before: Option<Bytes>,
 }
 
-impl Unwritten {
-    fn by(&self, values: Values<'_>) -> Result<Vec<u8>, ValueError> {
+impl RowToEncode {
+    fn encode(&self, values: Values<'_>) -> Result<Vec<u8>, ValueError> {
         values.value_of(&subject(&self.topic), &self.row, self.before.as_deref())
     }
 
@@ -86,80 +88,89 @@ impl Unwritten {
 }
 
 impl Registry {
-    async fn write(self: Arc<Self>, row: Unwritten) -> model::Result<Bytes> {
-        let known = self.known.load_full();
-        if self.is_current(&known)
-            && let Ok(value) = self.write_by(known, &row).await?
+    async fn encode_row(self: Arc<Self>, row: RowToEncode) -> model::Result<Bytes> {
+        let cache = self.cache.load_full();
+        if self.is_current(&cache)
+            && let Ok(value) = self.encode_with(cache, &row).await?
         {
             return Ok(value.into());
         }
-        let known = self.clone().wait().await.map_err(Error::Unavailable)?;
-        let unfit = match self.write_by(known, &row).await? {
+        let cache = self.clone().refresh_for_row().await.map_err(Error::Unavailable)?;
+        let error = match self.encode_with(cache, &row).await? {
             Ok(value) => return Ok(value.into()),
-            Err(unfit) => unfit,
+            Err(error) => error,
         };
         let subject = subject(&row.topic);
-        Err(Error::invalid(match unfit {
+        Err(Error::invalid(match error {
             ValueError::Misfit(..) => {
                 format!(
-                    "{unfit}. That is the latest version of {subject}: change the row, or register a schema that it matches"
+                    "{error}. That is the latest version of {subject}: change the row, or register a schema that it matches"
                 )
             }
             ValueError::NoVersion(_) => {
-                format!("{unfit} (kv.value=schema): register one there, or write with a serializer")
+                format!("{error} (kv.value=schema): register one there, or write with a serializer")
             }
-            unfit => format!("{unfit}: write with a serializer"),
+            error => format!("{error}: write with a serializer"),
         }))
     }
 
-    async fn write_by(
+    async fn encode_with(
         self: &Arc<Self>,
-        known: Arc<RegistryCache>,
-        row: &Unwritten,
+        cache: Arc<RegistryCache>,
+        row: &RowToEncode,
     ) -> model::Result<Result<Vec<u8>, ValueError>> {
-        let value = row.by(Values::in_passing(&known.state, &self.parsed, row.bytes()));
+        let value = row.encode(Values::in_passing(&cache.state, &self.parsed_schemas, row.bytes()));
         if value != Err(ValueError::TakesLonger) {
             return Ok(value);
         }
         let (this, row) = (self.clone(), row.clone());
-        let write = move || row.by(Values::new(&known.state, &this.parsed, row.bytes()));
-        let value = self.on_thread(&self.looking, write).await;
-        value.map_err(|refusal| Error::Unavailable(refusal.message))
+        let write = move || row.encode(Values::new(&cache.state, &this.parsed_schemas, row.bytes()));
+        let value = self.run_blocking(&self.value_permits, write).await;
+        value.map_err(|error| Error::Unavailable(error.message))
     }
 
-    /// As [`Registry::fresh`], on any executor. Once it was waited for in vain, nobody waits until it answers again.
-    async fn wait(self: Arc<Self>) -> Result<Arc<RegistryCache>, String> {
-        if self.is_failing.load(Relaxed) && self.was_awaited_in_vain.load(Relaxed) {
-            self.renew();
-            return Err(away());
+    /// Like [`Registry::refresh`], but usable from any executor. After one failure, fails fast until the topic is
+    /// readable again.
+    async fn refresh_for_row(self: Arc<Self>) -> Result<Arc<RegistryCache>, String> {
+        if self.is_failing.load(Relaxed) && self.row_refresh_failed.load(Relaxed) {
+            self.refresh_in_background();
+            return Err(unavailable_message());
         }
         let this = self.clone();
         let fresh = self
             .runtime
-            .spawn(async move { timeout(WAITED_FOR, this.fresh()).await });
+            .spawn(async move { timeout(REFRESH_TIMEOUT, this.refresh()).await });
         let fresh = fresh.await.ok().and_then(Result::ok);
-        let fresh = fresh.map_or_else(|| Err(away()), |fresh| fresh.map_err(|refusal| refusal.message));
-        self.was_awaited_in_vain.store(fresh.is_err(), Relaxed);
+        let fresh = fresh.map_or_else(
+            || Err(unavailable_message()),
+            |fresh| fresh.map_err(|error| error.message),
+        );
+        self.row_refresh_failed.store(fresh.is_err(), Relaxed);
         fresh
     }
 
-    /// The same on the caller's thread. If that is one of the runtime's, another takes over what it has to do. A thread of
-    /// connections does not wait: the registry's own connection may be among them.
-    fn wait_here(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
+    /// Blocking form of [`Self::refresh_for_row`]. On a runtime worker it uses `block_in_place`. On a connection thread
+    /// it fails instead, because that thread may also serve the registry's own connection.
+    fn refresh_blocking(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
         if Workers::is_this_thread() {
-            self.renew();
-            return Err(NOT_AT_HAND.to_owned());
+            self.refresh_in_background();
+            return Err(SCHEMA_NOT_CACHED.to_owned());
         }
-        let (this, (tell, told)) = (self.clone(), mpsc::channel());
-        self.runtime.spawn(async move { tell.send(this.wait().await).is_ok() });
-        let hear = move || told.recv_timeout(2 * WAITED_FOR).unwrap_or_else(|_| Err(away()));
+        let (this, (sender, receiver)) = (self.clone(), mpsc::channel());
+        self.runtime
+            .spawn(async move { sender.send(this.refresh_for_row().await).is_ok() });
+        let receive = move || {
+            receiver
+                .recv_timeout(2 * REFRESH_TIMEOUT)
+                .unwrap_or_else(|_| Err(unavailable_message()))
+        };
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-            Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(hear),
-            _ => hear(),
+            Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(receive),
+            _ => receive(),
         }
     }
 }
 
-fn away() -> String {
+fn unavailable_message() -> String {
     format!("the schema registry's topic {TOPIC} is unavailable: try again")
 }

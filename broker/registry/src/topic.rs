@@ -1,6 +1,7 @@
-//! The topic `_schemas`, asked as its client, on whichever node it is led. Each call tries once.
+//! Reads and writes the `_schemas` topic as a Kafka client of its leader. Each call makes one attempt.
 //!
-//! One that Weir has not made is read and never written: it has another owner until `weir.schema.registry=true` is set on it.
+//! A topic that Weir did not create belongs to another registry, and is read-only until `weir.schema.registry=true` is
+//! set on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,25 +27,25 @@ use tokio::time::timeout;
 use uuid::Uuid;
 use weir_network::internal_client::InternalClient;
 
-use super::failed;
+use super::store_error;
 
-/// Its name, which is the one that other registries have.
+/// The registry's topic. Other schema registries use the same name.
 pub const TOPIC: &str = "_schemas";
-/// The `acks` of a Produce that is about the topic's end. An earlier release refuses it, where it would have overlooked a condition.
+/// The `acks` value that marks a Produce as a conditional append or an end offset query. Earlier releases reject it
+/// instead of ignoring the condition.
 pub const AT_END: i16 = -2;
 
-/// The setting that says whose it is.
-const OURS: &str = "weir.schema.registry";
-/// Those that it is made with. Its largest batch removes all versions of a subject.
+/// The topic config that marks the topic as owned by Weir's registry.
+const OWNER_SETTING: &str = "weir.schema.registry";
+/// The configs that the topic is created with. The largest batch deletes all versions of a subject.
 const SETTINGS: [(&str, &str); 5] = [
-    (OURS, "true"),
+    (OWNER_SETTING, "true"),
     ("cleanup.policy", "compact"),
     ("write.caching", "false"),
     ("max.message.bytes", "33554432"),
     ("segment.bytes", "67108864"),
 ];
-/// So long one answer is waited for.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An offset in one incarnation of the topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,69 +56,70 @@ pub(super) struct TopicPosition {
 
 /// Why an attempt failed.
 pub(super) enum TopicError {
-    /// The topic is not as it was known: nothing was done.
-    Moved,
-    /// Nothing was done, and later it may be.
-    Passing(String),
-    /// It may have been done.
-    Unanswered(String),
-    /// Nothing was done, and somebody has to help.
-    Lasting(ApiError),
+    /// The topic's id or end offset has changed. Nothing was written.
+    Conflict,
+    /// Nothing was written, and a retry may succeed.
+    Retriable(String),
+    /// The write may have been applied.
+    InDoubt(String),
+    /// Nothing was written, and retrying will not help.
+    Fatal(ApiError),
 }
 
 impl From<ClientError> for TopicError {
     fn from(error: ClientError) -> Self {
-        TopicError::Passing(error.to_string())
+        TopicError::Retriable(error.to_string())
     }
 }
 
 pub(super) struct Topic {
     node: Arc<Node>,
-    pub(super) inside: Arc<InternalClient>,
-    /// It is made with so many, where there are so many brokers.
+    pub(super) internal_client: Arc<InternalClient>,
+    /// The replication factor at creation, capped by the number of brokers.
     replicas: i16,
     client: OnceCell<Arc<Cluster>>,
 }
 
 impl Topic {
-    pub(super) fn new(node: Arc<Node>, inside: Arc<InternalClient>, replicas: i16) -> Self {
+    pub(super) fn new(node: Arc<Node>, internal_client: Arc<InternalClient>, replicas: i16) -> Self {
         let client = OnceCell::new();
         Topic {
             node,
-            inside,
+            internal_client,
             replicas,
             client,
         }
     }
 
-    /// Whether no node of release 0.1 can be reading it: the cluster is upgraded, or the broker is standalone.
+    /// Whether no node of release 0.1 can be reading the topic: the cluster is upgraded, or the broker is standalone.
     pub(super) fn has_only_current_readers(&self) -> bool {
         let image = self.node.image();
         has_level_2(&image) || image.brokers().all(|broker| broker.directory.is_none())
     }
 
-    /// Its id, as far as this node has heard.
+    /// The topic id according to this node's metadata.
     pub(super) fn id(&self) -> Option<Uuid> {
         self.node.image().topic(TOPIC).map(|topic| topic.id)
     }
 
-    /// Where it begins, and where it ends with all that anybody was told of; `None` where there is no such topic.
+    /// The log start offset, and an end position that covers all acknowledged writes. `None` if the topic does not
+    /// exist.
     pub(super) async fn bounds(&self) -> Result<Option<(i64, TopicPosition)>, TopicError> {
         if self.id().is_none() {
-            self.hear_all().await?;
+            self.sync_metadata().await?;
         }
         let Some(topic) = self.id() else { return Ok(None) };
-        let told = self.at_end(topic, None).await?;
-        let offset = told.base_offset;
-        Ok(Some((told.log_start_offset, TopicPosition { topic, offset })))
+        let result = self.conditional_produce(topic, None).await?;
+        let offset = result.base_offset;
+        Ok(Some((result.log_start_offset, TopicPosition { topic, offset })))
     }
 
-    /// Hands on key and value of each record between two offsets, and answers how many there were.
+    /// Calls `visit` with the key and value of each record in `next..end`. Returns the number of records.
     pub(super) async fn read(
         &self,
         next: i64,
         end: i64,
-        mut take: impl FnMut(&[u8], Option<&[u8]>),
+        mut visit: impl FnMut(&[u8], Option<&[u8]>),
     ) -> Result<i64, TopicError> {
         if next == end {
             return Ok(0);
@@ -128,10 +130,10 @@ impl Topic {
             ..FetchOptions::default()
         };
         let (mut consumer, mut count) = (Consumer::start(self.client().await?.clone(), position, options), 0);
-        let stalled = |_| TopicError::Passing(format!("fetching {TOPIC} returned no records"));
-        while let Some(chunk) = timeout(2 * ANSWERED_WITHIN, consumer.next()).await.map_err(stalled)?? {
+        let stalled = |_| TopicError::Retriable(format!("fetching {TOPIC} returned no records"));
+        while let Some(chunk) = timeout(2 * REQUEST_TIMEOUT, consumer.next()).await.map_err(stalled)?? {
             for (record, _) in chunk.decoded.records {
-                take(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+                visit(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
                 count += 1;
             }
             tokio::task::yield_now().await;
@@ -139,112 +141,119 @@ impl Topic {
         Ok(count)
     }
 
-    /// Appends one batch if the topic still ends there, and waits until that is committed. No place: there was no topic.
-    pub(super) async fn append(&self, place: Option<TopicPosition>, records: &[Record]) -> Result<(), TopicError> {
-        let Some(TopicPosition { topic, offset }) = place else {
-            self.make().await?;
-            return Err(TopicError::Moved);
+    /// Appends one batch if the topic still ends at `position`, and waits for the commit. Without a `position`, creates
+    /// the topic and reports a conflict.
+    pub(super) async fn append(&self, position: Option<TopicPosition>, records: &[Record]) -> Result<(), TopicError> {
+        let Some(TopicPosition { topic, offset }) = position else {
+            self.create().await?;
+            return Err(TopicError::Conflict);
         };
-        self.check_ours().await?;
+        self.check_ownership().await?;
         let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), self.node.clock().wall_ms());
         for Record { key, value } in records {
             batch.push(now_ms, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]);
         }
-        self.at_end(topic, Some((offset, batch.build()))).await.map(drop)
+        self.conditional_produce(topic, Some((offset, batch.build())))
+            .await
+            .map(drop)
     }
 
-    async fn check_ours(&self) -> Result<(), TopicError> {
-        self.hear_all().await?;
+    async fn check_ownership(&self) -> Result<(), TopicError> {
+        self.sync_metadata().await?;
         let image = self.node.image();
         match image.topic(TOPIC) {
-            None => Err(TopicError::Moved),
+            None => Err(TopicError::Conflict),
             Some(_) if is_ours(&image) => Ok(()),
-            Some(_) => Err(TopicError::Lasting(Code::NotPermitted.because(format!(
+            Some(_) => Err(TopicError::Fatal(Code::NotPermitted.because(format!(
                 "The topic {TOPIC} belongs to another registry and is read-only here. Stop that registry, then take the topic over: \
-                 weir config set cleanup.policy=compact {OURS}=true --topic {TOPIC}"
+                 weir config set cleanup.policy=compact {OWNER_SETTING}=true --topic {TOPIC}"
             )))),
         }
     }
 
-    async fn at_end(&self, topic: Uuid, batch: Option<(i64, Bytes)>) -> Result<PartitionProduceResponse, TopicError> {
+    async fn conditional_produce(
+        &self,
+        topic: Uuid,
+        batch: Option<(i64, Bytes)>,
+    ) -> Result<PartitionProduceResponse, TopicError> {
         let client = self.client().await?;
         let leader = client.leaders(&[TOPIC]).await?.remove(&(TOPIC.to_owned(), 0));
-        let leader = leader.ok_or_else(|| TopicError::Passing(format!("{TOPIC} has no leader")))?;
+        let leader = leader.ok_or_else(|| TopicError::Retriable(format!("{TOPIC} has no leader")))?;
         let connection = client.broker(leader).await?;
         let (offset, batch) = batch.map_or((-1, None), |(offset, batch)| (offset, Some(batch)));
         let data = TopicProduceData::default()
-            .with_name(name())
+            .with_name(topic_name())
             .with_partition_data(vec![PartitionProduceData::default().with_records(batch)]);
         let request = ProduceRequest::default()
             .with_acks(AT_END)
             .with_transactional_id(Some(StrBytes::from_string(format!("{topic}@{offset}")).into()))
-            .with_timeout_ms(ANSWERED_WITHIN.as_millis() as i32)
+            .with_timeout_ms(REQUEST_TIMEOUT.as_millis() as i32)
             .with_topic_data(vec![data]);
-        let answer = connection.call(&request).await;
-        let mut answer = answer.map_err(|error| TopicError::Unanswered(error.to_string()))?;
-        let told = answer
+        let response = connection.call(&request).await;
+        let mut response = response.map_err(|error| TopicError::InDoubt(error.to_string()))?;
+        let result = response
             .responses
             .pop()
             .and_then(|mut topic| topic.partition_responses.pop());
-        let told = told
-            .ok_or_else(|| TopicError::Unanswered(format!("the response of node {leader} does not include {TOPIC}")))?;
-        let Some(error) = ResponseError::try_from_code(told.error_code) else {
-            return Ok(told);
+        let result = result
+            .ok_or_else(|| TopicError::InDoubt(format!("the response of node {leader} does not include {TOPIC}")))?;
+        let Some(error) = ResponseError::try_from_code(result.error_code) else {
+            return Ok(result);
         };
-        let why = format!(
+        let reason = format!(
             "{TOPIC}: {} {}",
-            ErrorCode(told.error_code),
-            told.error_message.as_deref().unwrap_or_default()
+            ErrorCode(result.error_code),
+            result.error_message.as_deref().unwrap_or_default()
         );
         Err(match error {
-            ResponseError::OffsetOutOfRange => TopicError::Moved,
-            ResponseError::RequestTimedOut => TopicError::Unanswered(why),
+            ResponseError::OffsetOutOfRange => TopicError::Conflict,
+            ResponseError::RequestTimedOut => TopicError::InDoubt(reason),
             ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge => {
-                TopicError::Lasting(Code::SchemaTooLarge.because(why))
+                TopicError::Fatal(Code::SchemaTooLarge.because(reason))
             }
-            ResponseError::InvalidRequiredAcks | ResponseError::InvalidRecord => TopicError::Lasting(failed(format!(
-                "node {leader} leads {TOPIC}, and runs an earlier release: upgrade it"
-            ))),
-            error if error.is_retriable() => TopicError::Passing(why),
-            _ => TopicError::Lasting(failed(why)),
+            ResponseError::InvalidRequiredAcks | ResponseError::InvalidRecord => TopicError::Fatal(store_error(
+                format!("node {leader} leads {TOPIC}, and runs an earlier release: upgrade it"),
+            )),
+            error if error.is_retriable() => TopicError::Retriable(reason),
+            _ => TopicError::Fatal(store_error(reason)),
         })
     }
 
-    async fn make(&self) -> Result<(), TopicError> {
+    async fn create(&self) -> Result<(), TopicError> {
         let brokers = i16::try_from(self.node.image().replica_hosts().count()).unwrap_or(i16::MAX);
         let setting = |(name, value)| {
             let config = CreatableTopicConfig::default().with_name(StrBytes::from_static_str(name));
             config.with_value(Some(StrBytes::from_static_str(value)))
         };
         let topic = CreatableTopic::default()
-            .with_name(name())
+            .with_name(topic_name())
             .with_num_partitions(1)
             .with_replication_factor(self.replicas.min(brokers))
             .with_configs(SETTINGS.map(setting).into());
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic])
-            .with_timeout_ms(ANSWERED_WITHIN.as_millis() as i32);
-        let answer = self.client().await?.any().await?.call(&request).await?;
-        let Some(told) = answer.topics.first() else {
+            .with_timeout_ms(REQUEST_TIMEOUT.as_millis() as i32);
+        let response = self.client().await?.any().await?.call(&request).await?;
+        let Some(result) = response.topics.first() else {
             return Ok(());
         };
-        let why = || {
+        let reason = || {
             format!(
                 "cannot create {TOPIC}: {} {}",
-                ErrorCode(told.error_code),
-                told.error_message.as_deref().unwrap_or_default()
+                ErrorCode(result.error_code),
+                result.error_message.as_deref().unwrap_or_default()
             )
         };
-        match ResponseError::try_from_code(told.error_code) {
+        match ResponseError::try_from_code(result.error_code) {
             None | Some(ResponseError::TopicAlreadyExists) => Ok(()),
-            Some(error) if error.is_retriable() => Err(TopicError::Passing(why())),
-            Some(_) => Err(TopicError::Lasting(failed(why()))),
+            Some(error) if error.is_retriable() => Err(TopicError::Retriable(reason())),
+            Some(_) => Err(TopicError::Fatal(store_error(reason()))),
         }
     }
 
-    /// Waits until this node has all of the cluster's metadata that anybody was told of.
-    async fn hear_all(&self) -> Result<(), TopicError> {
-        let hearing = async {
+    /// Waits until this node has applied all committed cluster metadata.
+    async fn sync_metadata(&self) -> Result<(), TopicError> {
+        let catch_up = async {
             let metadata = self.node.metadata_partition();
             if let Some(readable) = metadata.readable() {
                 readable.await.ok()?;
@@ -253,31 +262,32 @@ impl Topic {
             let mut applied = self.node.applied();
             applied.wait_for(|applied| *applied >= committed).await.ok().map(drop)
         };
-        let heard = timeout(ANSWERED_WITHIN, hearing).await.ok().flatten();
-        heard.ok_or_else(|| TopicError::Passing("a majority of the cluster is unreachable".to_owned()))
+        let caught_up = timeout(REQUEST_TIMEOUT, catch_up).await.ok().flatten();
+        caught_up.ok_or_else(|| TopicError::Retriable("a majority of the cluster is unreachable".to_owned()))
     }
 
     async fn client(&self) -> Result<&Arc<Cluster>, ClientError> {
-        let connect = || self.inside.kafka("weir-registry", ANSWERED_WITHIN);
+        let connect = || self.internal_client.kafka("weir-registry", REQUEST_TIMEOUT);
         self.client.get_or_try_init(connect).await
     }
 }
 
-/// Gives the topic its replicas once there are brokers for them, as the internal topics get theirs. Another registry's stays as it is.
+/// Raises the topic's replication factor as brokers join, as for internal topics. Does nothing if another registry owns
+/// the topic.
 pub fn grow(node: &Node, replicas: i16) {
     if is_ours(&node.image()) {
         node.grow_internal_topics(&[TOPIC], replicas);
     }
 }
 
-/// Whether the registry's topic exists and was created by this registry.
+/// Whether the topic is marked as owned by Weir's registry.
 pub fn is_ours(image: &Image) -> bool {
     let overrides = image.overrides(ResourceType::Topic, TOPIC);
     overrides
-        .get(OURS)
-        .is_some_and(|said| said.trim().eq_ignore_ascii_case("true"))
+        .get(OWNER_SETTING)
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-fn name() -> TopicName {
+fn topic_name() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
 }

@@ -1,6 +1,7 @@
-//! Values by their schemas: checked for topics with `weir.schema.validation=true`, and shown as JSON.
+//! Validates record values for topics with `weir.schema.validation=true`, and renders values as JSON.
 //!
-//! Invariant: a value is refused for its id only by a state that has all that was registered before the value came.
+//! Invariant: a value is rejected for an unknown schema id only after the cache has caught up with all earlier
+//! registrations.
 
 use std::collections::HashSet;
 use std::pin::Pin;
@@ -17,141 +18,150 @@ use tokio::time::{Instant, timeout};
 use super::Registry;
 use super::cache::RegistryCache;
 
-/// What is known is renewed behind a check that finds it so old, and before one that finds it so old.
-const RENEWED_AFTER: Duration = Duration::from_secs(1);
-const TRUSTED_FOR: Duration = Duration::from_secs(10);
-/// So long a check waits for the registry's topic.
-const WAITED_FOR: Duration = Duration::from_secs(2);
-/// Bytes that are begun on in passing.
-const PASSING_BYTES: usize = 128 << 10;
-/// So many ids that nobody knows are asked for within [`RENEWED_AFTER`] by those who show values, each once.
-const MAX_MISSED: usize = 16;
+/// An older cache is refreshed in the background. Beyond [`MAX_CACHE_AGE`], validation waits for the refresh.
+const REFRESH_AFTER: Duration = Duration::from_secs(1);
+const MAX_CACHE_AGE: Duration = Duration::from_secs(10);
+/// How long validation waits for the registry's topic.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+/// Larger inputs are never validated inline on the calling thread.
+const MAX_INLINE_BYTES: usize = 128 << 10;
+/// When rendering values, at most this many distinct unknown ids trigger a refresh per [`REFRESH_AFTER`].
+const MAX_MISSING_IDS: usize = 16;
 
-/// Why values are not taken.
+/// Why values were rejected.
 #[derive(Debug)]
 pub enum NotTaken {
-    /// The one at this place does not fit.
+    /// The value at this index failed validation.
     Unfit(usize, ValueError),
-    /// It cannot be told now, and why.
+    /// Validation is not possible right now, for this reason.
     NotYet(String),
 }
 
-/// What values have to be.
+/// The schemas that values must match.
 #[derive(Debug, Clone, Copy)]
 pub enum Demand<'t> {
-    /// Of the subject of this topic.
+    /// A schema of this topic's subject.
     OfTopic(&'t str),
-    /// Rows of a table, by any schema.
+    /// Any registered schema, as for the rows of a table.
     Rows,
 }
 
 impl Demand<'_> {
-    fn check(self, by: Values<'_>, values: impl Iterator<Item = Option<Bytes>>) -> Result<(), (usize, ValueError)> {
+    fn check(
+        self,
+        validator: Values<'_>,
+        values: impl Iterator<Item = Option<Bytes>>,
+    ) -> Result<(), (usize, ValueError)> {
         match self {
-            Demand::OfTopic(topic) => by.check_all(&subject(topic), values),
-            Demand::Rows => by.check_rows(values),
+            Demand::OfTopic(topic) => validator.check_all(&subject(topic), values),
+            Demand::Rows => validator.check_rows(values),
         }
     }
 }
 
-/// Schema ids that were not found, and since when.
+/// Schema ids that were not found, and the start of the current rate limit window.
 #[derive(Default)]
 pub(super) struct MissingIds(HashSet<i32>, Option<Instant>);
 
 impl MissingIds {
-    /// Whether this one is worth asking for. Any binary value may look as if it had an id.
-    fn is_new(&mut self, id: i32) -> bool {
-        if self.1.is_none_or(|since| since.elapsed() > RENEWED_AFTER) {
+    /// Whether an unknown id should trigger a refresh. Rate-limited, because any binary value can look schema-framed.
+    fn should_refresh(&mut self, id: i32) -> bool {
+        if self.1.is_none_or(|since| since.elapsed() > REFRESH_AFTER) {
             *self = MissingIds(HashSet::new(), Some(Instant::now()));
         }
-        self.0.len() < MAX_MISSED && self.0.insert(id)
+        self.0.len() < MAX_MISSING_IDS && self.0.insert(id)
     }
 }
 
 impl Registry {
-    /// A value as JSON on one line, by its schema. `None` where it is not in the wire format; an error where it looks so, and its
-    /// schema is not known or does not read it. Who calls this for a visitor has asked whether he may read the record.
+    /// Renders a value as single-line JSON. Returns `None` if it is not in the registry's wire format, and an error if
+    /// its schema is unknown or does not match. The caller must have authorized reading the record.
     pub async fn json_of(self: &Arc<Self>, value: &[u8]) -> Option<Result<String, String>> {
         let (id, _) = framed(value)?;
-        let mut known = self.known.load_full();
-        let is_current = self.is_current(&known);
-        let mut shown = Values::in_passing(&known.state, &self.parsed, value.len()).json_of(value);
-        let is_missed = matches!(shown, Err(ValueError::Unknown { .. })) && self.missed.lock().is_new(id);
-        if is_missed || !is_current || self.topic.id() != known.place.map(|place| place.topic) {
-            known = match self.soon().await {
+        let mut cache = self.cache.load_full();
+        let is_current = self.is_current(&cache);
+        let mut json = Values::in_passing(&cache.state, &self.parsed_schemas, value.len()).json_of(value);
+        let is_missed = matches!(json, Err(ValueError::Unknown { .. })) && self.missing_ids.lock().should_refresh(id);
+        if is_missed || !is_current || self.topic.id() != cache.position.map(|position| position.topic) {
+            cache = match self.refresh_with_timeout().await {
                 Ok(fresh) => fresh,
-                Err(why) if matches!(shown, Err(ValueError::Unknown { .. })) => return Some(Err(why)),
-                Err(_) => known,
+                Err(reason) if matches!(json, Err(ValueError::Unknown { .. })) => return Some(Err(reason)),
+                Err(_) => cache,
             };
-            shown = Values::in_passing(&known.state, &self.parsed, value.len()).json_of(value);
+            json = Values::in_passing(&cache.state, &self.parsed_schemas, value.len()).json_of(value);
         }
-        if shown == Err(ValueError::TakesLonger) {
+        if json == Err(ValueError::TakesLonger) {
             let (this, value) = (self.clone(), value.to_vec());
-            let show = move || Values::new(&known.state, &this.parsed, value.len()).json_of(&value);
-            shown = match self.on_thread(&self.looking, show).await {
-                Ok(shown) => shown,
-                Err(refusal) => return Some(Err(refusal.message)),
+            let show = move || Values::new(&cache.state, &this.parsed_schemas, value.len()).json_of(&value);
+            json = match self.run_blocking(&self.value_permits, show).await {
+                Ok(json) => json,
+                Err(error) => return Some(Err(error.message)),
             };
         }
-        Some(shown.map_err(|unfit| unfit.to_string()))
+        Some(json.map_err(|error| error.to_string()))
     }
 
-    /// Returns when all that was registered before is known here, or with why it is not.
+    /// Waits until this node has all schemas registered before the call.
     pub async fn catch_up(self: &Arc<Self>) -> Result<(), String> {
-        self.fresh().await.map(drop).map_err(|refusal| refusal.message)
+        self.refresh().await.map(drop).map_err(|error| error.message)
     }
 
-    /// Whether it is plain at once that a topic takes these values. `bytes`: those that were sent for them.
+    /// Non-blocking fast path: true if the cached schemas accept all values. If false, call [`Self::check`]. `bytes` is
+    /// their size as sent.
     pub fn takes_at_once<I>(self: &Arc<Self>, demand: Demand<'_>, bytes: usize, values: impl FnOnce() -> I) -> bool
     where
         I: Iterator<Item = Option<Bytes>>,
     {
-        let known = self.known.load();
-        let checked = || demand.check(Values::in_passing(&known.state, &self.parsed, bytes), values());
-        bytes <= PASSING_BYTES && self.is_current(&known) && checked().is_ok()
+        let cache = self.cache.load();
+        let checked = || demand.check(Values::in_passing(&cache.state, &self.parsed_schemas, bytes), values());
+        bytes <= MAX_INLINE_BYTES && self.is_current(&cache) && checked().is_ok()
     }
 
-    /// Whether it takes them. For a thread that may wait.
+    /// Validates values. May block.
     pub fn check<I>(self: &Arc<Self>, demand: Demand<'_>, values: impl Fn() -> I) -> Result<(), NotTaken>
     where
         I: Iterator<Item = Option<Bytes>>,
     {
         let bytes = values().flatten().map(|value| value.len()).sum();
-        let by = |known: &RegistryCache| demand.check(Values::new(&known.state, &self.parsed, bytes), values());
+        let validate =
+            |cache: &RegistryCache| demand.check(Values::new(&cache.state, &self.parsed_schemas, bytes), values());
         let lacks_schema = |checked: &Result<(), _>| matches!(checked, Err((_, ValueError::Unknown { .. })));
-        let known = self.known.load_full();
-        let at_hand = self.is_current(&known).then(|| by(&known));
-        let checked = match at_hand.filter(|checked| !lacks_schema(checked)) {
+        let cache = self.cache.load_full();
+        let cached = self.is_current(&cache).then(|| validate(&cache));
+        let checked = match cached.filter(|checked| !lacks_schema(checked)) {
             Some(checked) => checked,
-            None => match self.runtime.block_on(self.soon()) {
-                Ok(fresh) => by(&fresh),
-                // Producers go on with the schemas that they had while the registry is away.
-                Err(why) => Some(by(&known))
+            None => match self.runtime.block_on(self.refresh_with_timeout()) {
+                Ok(fresh) => validate(&fresh),
+                // While the registry is unavailable, producers can keep using cached schemas.
+                Err(reason) => Some(validate(&cache))
                     .filter(|checked| !lacks_schema(checked))
-                    .ok_or(NotTaken::NotYet(why))?,
+                    .ok_or(NotTaken::NotYet(reason))?,
             },
         };
-        checked.map_err(|(place, unfit)| NotTaken::Unfit(place, unfit))
+        checked.map_err(|(index, error)| NotTaken::Unfit(index, error))
     }
 
-    /// Whether what is known is young enough to go by, or the best that is to be had.
-    pub(super) fn is_current(self: &Arc<Self>, known: &RegistryCache) -> bool {
-        let age = known.as_of.map_or(Duration::MAX, |as_of| as_of.elapsed());
-        if age > RENEWED_AFTER {
-            self.renew();
+    /// Whether the cache is recent enough to use, or cannot be refreshed anyway. Starts a background refresh if one is
+    /// due.
+    pub(super) fn is_current(self: &Arc<Self>, cache: &RegistryCache) -> bool {
+        let age = cache.as_of.map_or(Duration::MAX, |as_of| as_of.elapsed());
+        if age > REFRESH_AFTER {
+            self.refresh_in_background();
         }
-        age < TRUSTED_FOR || self.is_failing.load(Relaxed)
+        age < MAX_CACHE_AGE || self.is_failing.load(Relaxed)
     }
 
-    /// As [`Registry::fresh`], for who holds others up.
-    async fn soon(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
-        let away = || format!("the schema registry's topic {} is unavailable: try again", super::TOPIC);
+    /// Like [`Registry::refresh`], but with a short timeout, for callers that delay other requests.
+    async fn refresh_with_timeout(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
+        let unavailable = || format!("the schema registry's topic {} is unavailable: try again", super::TOPIC);
         if self.is_failing.load(Relaxed) {
-            self.renew();
-            return Err(away());
+            self.refresh_in_background();
+            return Err(unavailable());
         }
-        let fresh = timeout(WAITED_FOR, self.fresh()).await.map_err(|_| away())?;
-        fresh.map_err(|refusal| refusal.message)
+        let fresh = timeout(REFRESH_TIMEOUT, self.refresh())
+            .await
+            .map_err(|_| unavailable())?;
+        fresh.map_err(|error| error.message)
     }
 
     async fn check_rows(self: Arc<Self>, topic: Arc<str>, writes: &[Write]) -> model::Result<()> {
@@ -162,14 +172,14 @@ impl Registry {
         }
         let (this, name) = (self.clone(), topic.clone());
         let check = move || this.check(Demand::OfTopic(&name), || values.iter().cloned());
-        match self.on_thread(&self.looking, check).await {
+        match self.run_blocking(&self.value_permits, check).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(NotTaken::Unfit(place, unfit))) => Err(model::Error::invalid(format!(
-                "{topic} accepts only values that match a schema (weir.schema.validation), and the row '{}' does not: {unfit}",
-                String::from_utf8_lossy(&writes[place].key)
+            Ok(Err(NotTaken::Unfit(index, error))) => Err(model::Error::invalid(format!(
+                "{topic} accepts only values that match a schema (weir.schema.validation), and the row '{}' does not: {error}",
+                String::from_utf8_lossy(&writes[index].key)
             ))),
-            Ok(Err(NotTaken::NotYet(why))) => Err(model::Error::Unavailable(why)),
-            Err(refusal) => Err(model::Error::Unavailable(refusal.message)),
+            Ok(Err(NotTaken::NotYet(reason))) => Err(model::Error::Unavailable(reason)),
+            Err(error) => Err(model::Error::Unavailable(error.message)),
         }
     }
 }

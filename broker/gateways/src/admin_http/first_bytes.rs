@@ -1,4 +1,5 @@
-//! Looks at the first bytes of each connection to the admin listener: what is no HTTP is named in the log, and closed.
+//! Inspects the first bytes of each admin connection. If they are not HTTP, logs the detected protocol and closes the
+//! connection.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,20 +16,20 @@ use weir_network::connection::foreign::Foreign;
 
 const LOG_TARGET: &str = "broker::admin_http::first_bytes";
 
-/// How long accepting rests after it failed.
+/// Delay before retrying a failed `accept`.
 pub(super) const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
 /// A listener that checks the first bytes of each connection.
 pub(super) struct SniffingListener {
     listener: TcpListener,
-    repeats: Arc<Mutex<LogLimiter>>,
+    log_limiter: Arc<Mutex<LogLimiter>>,
 }
 
 impl SniffingListener {
     pub(super) fn new(listener: TcpListener) -> Self {
         SniffingListener {
             listener,
-            repeats: Arc::default(),
+            log_limiter: Arc::default(),
         }
     }
 }
@@ -42,21 +43,21 @@ impl axum::serve::Listener for SniffingListener {
             match self.listener.accept().await {
                 Ok(accepted) => break accepted,
                 Err(error) => {
-                    let said = self.repeats.lock().say(None, &error.to_string(), Instant::now());
-                    if let Some(repeated) = said {
+                    let should_log = self.log_limiter.lock().say(None, &error.to_string(), Instant::now());
+                    if let Some(repeated) = should_log {
                         tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot accept admin connections; retrying");
                     }
                     tokio::time::sleep(ACCEPT_BACK_OFF).await;
                 }
             }
         };
-        let looked = SniffedStream {
+        let sniffed = SniffedStream {
             stream,
             peer,
-            is_new: true,
-            repeats: self.repeats.clone(),
+            is_first_read: true,
+            log_limiter: self.log_limiter.clone(),
         };
-        (looked, peer)
+        (sniffed, peer)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -68,25 +69,24 @@ impl axum::serve::Listener for SniffingListener {
 pub(super) struct SniffedStream {
     stream: TcpStream,
     peer: SocketAddr,
-    /// Nothing was read yet.
-    is_new: bool,
-    repeats: Arc<Mutex<LogLimiter>>,
+    is_first_read: bool,
+    log_limiter: Arc<Mutex<LogLimiter>>,
 }
 
 impl SniffedStream {
-    fn say(&self, foreign: Foreign) {
+    fn log_wrong_protocol(&self, foreign: Foreign) {
         let (peer, reason) = (self.peer, foreign.at_http_port());
-        let said = (self.repeats.lock()).say(peer.ip().to_canonical(), &reason, Instant::now());
-        if let Some(repeated) = said {
+        let should_log = (self.log_limiter.lock()).say(peer.ip().to_canonical(), &reason, Instant::now());
+        if let Some(repeated) = should_log {
             tracing::warn!(target: LOG_TARGET, %peer, reason, repeated, "admin connection closed");
         }
     }
 }
 
-/// What these first bytes are of, unless it is HTTP, or may be.
-fn foreign(bytes: &[u8]) -> Option<Foreign> {
+/// Detects the protocol from a connection's first bytes. Returns `None` if it could be HTTP.
+fn detect_non_http(bytes: &[u8]) -> Option<Foreign> {
     match bytes {
-        // The size of a request that is no longer than 16 MiB, and an API key.
+        // A Kafka request header: a length below 16 MiB, then an API key.
         [0, _, _, _, 0, 0..=100, ..] => Some(Foreign::Kafka),
         _ => Foreign::of(bytes).filter(|foreign| !matches!(foreign, Foreign::Http | Foreign::Http2 | Foreign::Text)),
     }
@@ -96,10 +96,10 @@ impl AsyncRead for SniffedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        if std::mem::take(&mut self.is_new)
-            && let Some(foreign) = foreign(&buffer.filled()[before..])
+        if std::mem::take(&mut self.is_first_read)
+            && let Some(foreign) = detect_non_http(&buffer.filled()[before..])
         {
-            self.say(foreign);
+            self.log_wrong_protocol(foreign);
             buffer.set_filled(before);
             return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
         }

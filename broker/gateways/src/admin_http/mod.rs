@@ -1,7 +1,7 @@
 //! The admin listener: `/livez`, `/readyz`, `/metrics`, and the [console](crate::console).
 //!
-//! Plain text, for people and probes. `/readyz` answers 200 when every partition without a trouble serves, and lists
-//! those with one in either case, one a line.
+//! Responses are plain text. `/readyz` returns 200 if every fault-free partition is serving. Ready or not, it lists the
+//! faulty partitions, one per line.
 
 mod first_bytes;
 mod secured;
@@ -24,31 +24,28 @@ use weir_network::authentication::Authenticator;
 use crate::TableAuthorizer;
 use first_bytes::SniffingListener;
 
-/// Says whether the node serves.
+/// The source of the `/readyz` response.
 pub trait Readiness: Send + Sync + 'static {
-    /// The state at this moment.
+    /// Returns the node's current readiness.
     fn report(&self) -> ReadinessReport;
 }
 
-/// Whether the node serves, and what of it does not.
+/// Whether the node is ready, and which of its partitions are faulty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadinessReport {
-    /// `None` when ready, else what is waited for.
+    /// The reason why the node is not ready, or `None` if it is ready.
     pub waiting_for: Option<String>,
-    /// Partitions that do not serve, or not all that is asked of them.
     pub troubled: Vec<TroubledPartition>,
 }
 
-/// A partition that does not serve, or not all that is asked of it.
+/// A partition that rejects some or all requests because of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TroubledPartition {
-    /// One word for how it is: `quarantined` where it is damaged.
+    /// The fault in one word, such as `quarantined` for a corrupt partition.
     pub word: &'static str,
-    /// Its topic.
     pub topic: String,
-    /// Its number.
     pub partition: i32,
-    /// What was found, where.
+    /// Describes the fault and its location.
     pub reason: String,
 }
 
@@ -77,20 +74,20 @@ struct Admin {
     metrics: Arc<Metrics>,
 }
 
-/// Serves the admin listener until the future is dropped; `secured`: with the TLS and login of this entrance, by these rules.
-/// `more`: the paths of others.
+/// Serves the admin listener until the future is dropped. `extra_routes` are served alongside the built-in routes. If
+/// `secured` is set, its authenticator provides TLS and authentication, and its authorizer checks ACLs.
 pub async fn serve(
     listener: TcpListener,
     readiness: Arc<dyn Readiness>,
     metrics: Arc<Metrics>,
-    more: Router,
+    extra_routes: Router,
     secured: Option<(Arc<Authenticator>, Arc<TableAuthorizer>)>,
 ) -> io::Result<()> {
-    let router = router(readiness, metrics).merge(more);
+    let router = router(readiness, metrics).merge(extra_routes);
     match secured {
-        Some((entrance, authorizer)) => secured::serve(listener, router, entrance, authorizer).await,
+        Some((authenticator, authorizer)) => secured::serve(listener, router, authenticator, authorizer).await,
         None => {
-            // axum tells a request its address only behind a listener of its own.
+            // axum provides `ConnectInfo` only for its own listener types, hence the no-op `tap_io`.
             let service = router.into_make_service_with_connect_info::<SocketAddr>();
             axum::serve(SniffingListener::new(listener).tap_io(|_| {}), service).await
         }
@@ -116,7 +113,7 @@ async fn readyz(State(admin): State<Admin>) -> Response {
 }
 
 async fn render_metrics(State(admin): State<Admin>) -> Response {
-    // With many partitions this takes a while, which is not for a worker that serves connections.
+    // Rendering is slow with many partitions, so it must not block an async worker.
     match tokio::task::spawn_blocking(move || admin.metrics.render()).await {
         Ok(text) => (
             [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],

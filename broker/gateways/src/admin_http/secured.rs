@@ -1,7 +1,8 @@
-//! The admin listener with the TLS and the login of a listener for clients.
+//! The admin listener, secured with the TLS and authentication settings of a client listener.
 //!
-//! Probes have neither, so everybody is told whether the node lives and is ready, also without TLS, and no more than that. All else is for
-//! who may describe the cluster, but for the schema registry and the console, which ask the rules themselves.
+//! Health probes have no TLS or credentials, so anyone can get the bare liveness and readiness status, even in
+//! plaintext. Other paths require Describe on the cluster, except for the schema registry and the console, which check
+//! ACLs themselves.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -27,17 +28,16 @@ use crate::TableAuthorizer;
 use crate::console;
 use crate::http::Login;
 
-/// What everybody may ask.
+/// Paths that need no authentication.
 const PROBES: [&str; 2] = ["/livez", "/readyz"];
-/// Bytes of a request's head.
-const HEAD_BYTES: usize = 32 << 10;
-/// So long a connection may wait between two requests.
-const IDLE: Duration = Duration::from_secs(600);
+const MAX_HEAD_BYTES: usize = 32 << 10;
+/// Maximum time between two requests on a connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn serve(
     listener: TcpListener,
     router: Router,
-    entrance: Arc<Authenticator>,
+    authenticator: Arc<Authenticator>,
     authorizer: Arc<TableAuthorizer>,
 ) -> io::Result<()> {
     let local = listener.local_addr()?;
@@ -46,70 +46,72 @@ pub(super) async fn serve(
             tokio::time::sleep(ACCEPT_BACK_OFF).await;
             continue;
         };
-        let info = ConnectionInfo::new(0, peer, local, entrance.name().clone());
-        if let Ok(guest) = IncomingConnection::new(entrance.clone(), Port::Admin, info) {
+        let info = ConnectionInfo::new(0, peer, local, authenticator.name().clone());
+        if let Ok(connection) = IncomingConnection::new(authenticator.clone(), Port::Admin, info) {
             let (router, authorizer) = (router.clone(), authorizer.clone());
-            tokio::spawn(async move { guest.beside(talk(socket, &guest, router, &authorizer), pending()).await });
+            tokio::spawn(async move {
+                connection
+                    .beside(serve_connection(socket, &connection, router, &authorizer), pending())
+                    .await
+            });
         }
     }
 }
 
-async fn talk(
+async fn serve_connection(
     socket: TcpStream,
-    guest: &IncomingConnection,
+    connection: &IncomingConnection,
     router: Router,
     authorizer: &TableAuthorizer,
 ) -> Result<(), ConnectionRejected> {
-    let (stream, login) = match guest.comes_unencrypted(&socket).await {
+    let (stream, login) = match connection.comes_unencrypted(&socket).await {
         true => (Stream::Plain(socket), None),
-        false => (guest.greet(socket).await?, Some(Login::new(guest.clone()))),
+        false => (connection.greet(socket).await?, Some(Login::new(connection.clone()))),
     };
     let router = TowerToHyperService::new(router);
     let (router, login) = (&router, login.as_ref());
-    let service = service_fn(move |request| answer(request, router, login, authorizer));
+    let service = service_fn(move |request| handle_request(request, router, login, authorizer));
     let mut builder = http1::Builder::new();
     builder
         .timer(TokioTimer::new())
-        .max_buf_size(HEAD_BYTES)
-        .header_read_timeout(IDLE);
+        .max_buf_size(MAX_HEAD_BYTES)
+        .header_read_timeout(IDLE_TIMEOUT);
     let served = builder.serve_connection(TokioIo::new(stream), service).await;
     served.map_err(|_| ConnectionRejected)
 }
 
-/// `login`: `None` where the client has come without TLS, and should have had it.
-async fn answer(
+/// `login` is `None` if the client connected in plaintext to a TLS listener.
+async fn handle_request(
     mut request: Request<Incoming>,
     router: &TowerToHyperService<Router>,
     login: Option<&Login>,
     authorizer: &TableAuthorizer,
 ) -> Result<Response, Infallible> {
     let is_probe = PROBES.contains(&request.uri().path());
-    let refusal = match login {
+    let rejection = match login {
         None => (StatusCode::BAD_REQUEST, "This port uses TLS: use https://.\n").into_response(),
         Some(login) => match login.visitor(request.headers()).await {
             None => Login::challenge((StatusCode::UNAUTHORIZED, format!("{}\n", Login::ASKED)).into_response()),
-            Some(visitor)
-                if weir_registry::is_path(request.uri().path()) || console::has_path(request.uri().path()) =>
-            {
-                request.extensions_mut().insert(visitor);
+            Some(caller) if weir_registry::is_path(request.uri().path()) || console::has_path(request.uri().path()) => {
+                request.extensions_mut().insert(caller);
                 return router.call(request).await;
             }
-            // A probe that is told less is no refusal for the audit log.
-            Some(visitor) => match authorizer.of_cluster(&visitor, !is_probe) {
+            // An unauthorized probe still gets the bare status, so it is not audited as a denial.
+            Some(caller) => match authorizer.of_cluster(&caller, !is_probe) {
                 Ok(()) => return router.call(request).await,
                 Err(denied) => (StatusCode::FORBIDDEN, format!("{denied}\n")).into_response(),
             },
         },
     };
     if !is_probe {
-        return Ok(refusal);
+        return Ok(rejection);
     }
     let alive = request.uri().path() == PROBES[0];
     let status = router.call(request).await?.status();
-    let word = match status {
+    let body = match status {
         StatusCode::OK if alive => "alive\n",
         StatusCode::OK => "ready\n",
         _ => "not ready\n",
     };
-    Ok((status, word).into_response())
+    Ok((status, body).into_response())
 }

@@ -9,19 +9,19 @@ use weir_metrics::Metrics;
 use super::{Readiness, ReadinessReport, TroubledPartition, serve};
 
 #[derive(Default)]
-struct Switch(Mutex<ReadinessReport>);
+struct FakeReadiness(Mutex<ReadinessReport>);
 
-impl Readiness for Switch {
+impl Readiness for FakeReadiness {
     fn report(&self) -> ReadinessReport {
         self.0.lock().clone()
     }
 }
 
 #[tokio::test]
-async fn answers_probes_and_scrapes() {
+async fn serves_probes_and_metrics() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let switch = Arc::new(Switch::default());
+    let switch = Arc::new(FakeReadiness::default());
     let server = tokio::spawn(serve(
         listener,
         switch.clone(),
@@ -73,12 +73,12 @@ async fn answers_probes_and_scrapes() {
 }
 
 #[tokio::test]
-async fn what_is_no_http_is_closed_at_once() {
+async fn closes_non_http_connections_without_response() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = tokio::spawn(serve(
         listener,
-        Arc::new(Switch::default()),
+        Arc::new(FakeReadiness::default()),
         Arc::new(Metrics::default()),
         Router::new(),
         None,
@@ -93,7 +93,7 @@ async fn what_is_no_http_is_closed_at_once() {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(bytes).await.unwrap();
         let mut answer = Vec::new();
-        // A reset is an end, too.
+        // A connection reset also counts as closed.
         let _ = stream.read_to_end(&mut answer).await;
         assert_eq!(answer, b"", "{bytes:?}");
     }

@@ -6,17 +6,16 @@ use std::time::{Duration, Instant};
 use client::ClientError;
 use tokio::sync::Mutex;
 
-/// So long an answer holds at least.
-const HOLDS: Duration = Duration::from_millis(500);
-/// One that took long holds so many times as long: however many ask, finding out takes a small part of the time.
-const REST: u32 = 4;
-/// But no longer than this.
-const HOLDS_AT_MOST: Duration = Duration::from_secs(10);
+const MIN_TTL: Duration = Duration::from_millis(500);
+/// The TTL is this multiple of the computation time, so refreshing takes a small fraction of the time at any request
+/// rate.
+const TTL_FACTOR: u32 = 4;
+const MAX_TTL: Duration = Duration::from_secs(10);
 
-type Found<T> = Result<Arc<T>, ClientError>;
+type CachedResult<T> = Result<Arc<T>, ClientError>;
 
 /// The last result, and when it expires.
-pub(super) struct Cached<T>(Mutex<Option<(Found<T>, Instant)>>);
+pub(super) struct Cached<T>(Mutex<Option<(CachedResult<T>, Instant)>>);
 
 impl<T> Default for Cached<T> {
     fn default() -> Self {
@@ -25,22 +24,25 @@ impl<T> Default for Cached<T> {
 }
 
 impl<T> Cached<T> {
-    /// The last answer if it holds, else that of `find`, which is given the one before.
-    pub(super) async fn get(&self, find: impl AsyncFnOnce(Option<Arc<T>>) -> Result<T, ClientError>) -> Found<T> {
+    /// Returns the cached result, or calls `refresh` with the previous value if it has expired.
+    pub(super) async fn get(
+        &self,
+        refresh: impl AsyncFnOnce(Option<Arc<T>>) -> Result<T, ClientError>,
+    ) -> CachedResult<T> {
         let mut last = self.0.lock().await;
-        let before = match &*last {
-            Some((found, until)) if Instant::now() < *until => return found.clone(),
-            Some((found, _)) => found.clone().ok(),
+        let previous = match &*last {
+            Some((result, until)) if Instant::now() < *until => return result.clone(),
+            Some((result, _)) => result.clone().ok(),
             None => None,
         };
-        let begun = Instant::now();
-        let found = find(before).await.map(Arc::new);
-        let holds = (begun.elapsed() * REST).clamp(HOLDS, HOLDS_AT_MOST);
-        *last = Some((found.clone(), Instant::now() + holds));
-        found
+        let started = Instant::now();
+        let result = refresh(previous).await.map(Arc::new);
+        let ttl = (started.elapsed() * TTL_FACTOR).clamp(MIN_TTL, MAX_TTL);
+        *last = Some((result.clone(), Instant::now() + ttl));
+        result
     }
 
-    pub(super) async fn forget(&self) {
+    pub(super) async fn clear(&self) {
         *self.0.lock().await = None;
     }
 }

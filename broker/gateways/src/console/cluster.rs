@@ -1,4 +1,4 @@
-//! The cluster: whether somebody has to act, its nodes, and which of them may be stopped.
+//! The cluster page: health findings, nodes, and which nodes are safe to stop.
 
 use node::METADATA_TOPIC;
 use serde_json::{Value, json};
@@ -10,18 +10,18 @@ use super::error::ConsoleError;
 use super::request::ConsoleRequest;
 use super::snapshot::{self, Snapshot};
 
-/// Findings that are told.
 const MAX_FINDINGS: usize = 100;
-/// Partitions that are named of those that need a node.
-const MAX_NAMED: usize = 4;
+/// Maximum partitions listed by name as depending on a node.
+const MAX_LISTED_PARTITIONS: usize = 4;
 
 pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError> {
-    request.needs(Operation::Describe, ResourceType::Cluster, CLUSTER)?;
+    request.authorize(Operation::Describe, ResourceType::Cluster, CLUSTER)?;
     let snapshot = snapshot::get(&request.console, &request.client).await?;
-    let seen = (snapshot.findings.iter()).filter(|it| it.topic.as_ref().is_none_or(|topic| request.sees_topic(topic)));
-    let seen: Vec<_> = seen.cloned().collect();
-    let told = group_by_cause(&seen);
-    let findings = told.iter().take(MAX_FINDINGS).map(|(subject, it)| {
+    let visible =
+        (snapshot.findings.iter()).filter(|it| it.topic.as_ref().is_none_or(|topic| request.can_see_topic(topic)));
+    let visible: Vec<_> = visible.cloned().collect();
+    let grouped = group_by_cause(&visible);
+    let findings = grouped.iter().take(MAX_FINDINGS).map(|(subject, it)| {
         json!({ "severity": it.severity, "subject": subject, "topic": it.topic, "detail": it.detail, "step": it.step })
     });
     let count = |severity| snapshot.findings.iter().filter(|it| it.severity == severity).count();
@@ -29,13 +29,13 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
     let topics = snapshot
         .topics
         .iter()
-        .filter(|it| !it.is_internal && request.sees_topic(&it.name));
+        .filter(|it| !it.is_internal && request.can_see_topic(&it.name));
     let topics: Vec<_> = topics.collect();
     let tiered: Vec<_> = snapshot
         .remote
         .topics
         .iter()
-        .filter(|(name, _)| request.sees_topic(name))
+        .filter(|(name, _)| request.can_see_topic(name))
         .collect();
     let sum = |of: fn(&Tiers) -> u64| tiered.iter().map(|(_, it)| it.sum(of)).sum::<Option<u64>>();
     let remote = (!tiered.is_empty())
@@ -46,7 +46,7 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
         "problems": count(Severity::Problem),
         "warnings": count(Severity::Warning),
         "findings": findings.collect::<Vec<_>>(),
-        "untold": snapshot.findings.len() - seen.len() + told.len().saturating_sub(MAX_FINDINGS),
+        "untold": snapshot.findings.len() - visible.len() + grouped.len().saturating_sub(MAX_FINDINGS),
         "nodes": nodes.map(|it| node(request, &snapshot, it)).collect::<Vec<_>>(),
         "topics": topics.len(),
         "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
@@ -67,14 +67,18 @@ fn node(request: &ConsoleRequest, snapshot: &Snapshot, node: &NodeStatus) -> Val
         .iter()
         .filter(|it| it.broker == node.id)
         .filter_map(|it| it.space)
-        // Of several the fullest.
+        // Shows the log directory with the least free space.
         .min_by_key(|(_, free)| *free);
     let named = |partitions: &[String]| {
-        let is_seen = |partition: &&String| {
+        let is_visible = |partition: &&String| {
             let topic = partition.rsplit_once('-').map_or("", |(topic, _)| topic);
-            topic == METADATA_TOPIC || request.sees_topic(topic)
+            topic == METADATA_TOPIC || request.can_see_topic(topic)
         };
-        let names: Vec<_> = partitions.iter().filter(is_seen).take(MAX_NAMED).collect();
+        let names: Vec<_> = partitions
+            .iter()
+            .filter(is_visible)
+            .take(MAX_LISTED_PARTITIONS)
+            .collect();
         json!({ "names": names, "count": partitions.len() })
     };
     json!({
@@ -83,7 +87,7 @@ fn node(request: &ConsoleRequest, snapshot: &Snapshot, node: &NodeStatus) -> Val
         "rack": broker.and_then(|it| it.rack.as_ref()),
         "is_controller": facts.controller == Some(node.id),
         "lives": node.lives,
-        // One that has just stopped counts as living for some more seconds.
+        // A node that has just stopped still counts as alive for a few seconds.
         "is_silent": node.lives && facts.disks.silent.iter().any(|(id, _)| *id == node.id),
         "to_be_replaced": node.to_be_replaced,
         "leads": node.leads,

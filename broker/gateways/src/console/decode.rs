@@ -1,4 +1,4 @@
-//! From the bytes of a key, a value or a header to text for people.
+//! Renders the bytes of a key, value or header as readable text.
 
 use std::borrow::Cow;
 
@@ -8,51 +8,49 @@ use serde::de::IgnoredAny;
 use super::envelope;
 use super::request::ConsoleRequest;
 
-/// Bytes of text that are shown of one value, at most.
-pub(super) const MAX_SHOWN: usize = 2 << 20;
+/// Maximum bytes of text displayed per value.
+pub(super) const MAX_DISPLAY_BYTES: usize = 2 << 20;
 
-/// What kind of text bytes have become.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Form {
+pub(super) enum TextFormat {
     Text,
     Json,
-    /// Two digits for each byte.
+    /// Two hex digits per byte.
     Hex,
 }
 
-/// Bytes as text.
 #[derive(Debug)]
 pub(super) struct Decoded<'a> {
-    pub(super) form: Form,
+    pub(super) form: TextFormat,
     pub(super) text: Cow<'a, str>,
-    /// How they were read, where the form does not say it: `schema 7`.
+    /// How the bytes were decoded, if `form` does not imply it, such as `schema 7`.
     pub(super) label: Option<String>,
 }
 
-/// What a page gets of them. JSON stays text on its way, so that numbers keep their digits and fields their order.
+/// Decoded text as sent to the browser. JSON is sent as a string to preserve number precision and field order.
 #[derive(Debug, Serialize)]
 pub(super) struct Rendered {
-    form: Form,
+    form: TextFormat,
     text: String,
     label: Option<String>,
-    /// Of the bytes that were decoded.
+    /// Size of the original bytes.
     bytes: usize,
-    /// The text goes on.
+    /// Whether `text` was truncated.
     is_cut: bool,
     /// The data in a Connect or Debezium envelope.
     unwrapped: Option<Box<Rendered>>,
 }
 
-/// The one place where bytes get their meaning: for lists, searches and tables' rows alike.
+/// Decodes bytes for display. Record lists, searches and table rows all use this function.
 pub(super) async fn decode<'a>(request: &ConsoleRequest, bytes: &'a [u8]) -> Decoded<'a> {
-    // What only looks as if it had a schema is shown as the bytes that it is.
+    // Bytes that look schema-framed but fail to decode are shown raw.
     if let Some((id, _)) = schemas::framed(bytes)
         && let Some(registry) = request.console.context.registry()
         && let Some(Ok(json)) = registry.json_of(bytes).await
     {
         return Decoded {
-            form: Form::Json,
+            form: TextFormat::Json,
             text: json.into(),
             label: Some(format!("schema {id}")),
         };
@@ -62,9 +60,9 @@ pub(super) async fn decode<'a>(request: &ConsoleRequest, bytes: &'a [u8]) -> Dec
             .any(|it| it.is_ascii_control() && !b"\t\n\r\x1b".contains(&it))
     };
     let (form, text) = match str::from_utf8(bytes) {
-        Ok(text) if is_json(text) => (Form::Json, text.into()),
-        Ok(text) if !is_binary(text) => (Form::Text, text.into()),
-        _ => (Form::Hex, hex(bytes).into()),
+        Ok(text) if is_json(text) => (TextFormat::Json, text.into()),
+        Ok(text) if !is_binary(text) => (TextFormat::Text, text.into()),
+        _ => (TextFormat::Hex, hex(bytes).into()),
     };
     Decoded {
         form,
@@ -73,7 +71,8 @@ pub(super) async fn decode<'a>(request: &ConsoleRequest, bytes: &'a [u8]) -> Dec
     }
 }
 
-/// An object or a list: a number or a word is text as well. Reading it takes no stack, however deep it is.
+/// Whether `text` is a JSON object or array; scalars count as plain text. Parsing is not recursive, so deep nesting is
+/// safe.
 fn is_json(text: &str) -> bool {
     text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
@@ -86,27 +85,27 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 impl Decoded<'_> {
-    /// A copy of its first `most` bytes; it was made of so many `bytes`.
-    pub(super) fn shown(&self, bytes: usize, most: usize) -> Rendered {
-        let data = (self.form == Form::Json)
+    /// Renders at most `max_len` bytes of the text. `bytes` is the size before decoding.
+    pub(super) fn render(&self, bytes: usize, max_len: usize) -> Rendered {
+        let data = (self.form == TextFormat::Json)
             .then(|| envelope::unwrap(&self.text))
             .flatten();
         let unwrapped = data.map(|(json, label)| {
             let data = Decoded {
-                form: Form::Json,
+                form: TextFormat::Json,
                 text: json.into(),
                 label: Some(label.to_owned()),
             };
-            Box::new(data.truncated(json.len(), most))
+            Box::new(data.truncated(json.len(), max_len))
         });
         Rendered {
             unwrapped,
-            ..self.truncated(bytes, most)
+            ..self.truncated(bytes, max_len)
         }
     }
 
-    fn truncated(&self, bytes: usize, most: usize) -> Rendered {
-        let text = &self.text[..self.text.floor_char_boundary(most)];
+    fn truncated(&self, bytes: usize, max_len: usize) -> Rendered {
+        let text = &self.text[..self.text.floor_char_boundary(max_len)];
         Rendered {
             form: self.form,
             text: text.to_owned(),
@@ -118,7 +117,7 @@ impl Decoded<'_> {
     }
 }
 
-/// Decodes bytes, and keeps the first `most` of the text.
-pub(super) async fn show(request: &ConsoleRequest, bytes: &[u8], most: usize) -> Rendered {
-    decode(request, bytes).await.shown(bytes.len(), most)
+/// Decodes `bytes` and truncates the text to `max_len` bytes.
+pub(super) async fn render(request: &ConsoleRequest, bytes: &[u8], max_len: usize) -> Rendered {
+    decode(request, bytes).await.render(bytes.len(), max_len)
 }

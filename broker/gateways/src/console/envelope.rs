@@ -10,7 +10,7 @@ pub(super) fn unwrap(json: &str) -> Option<(&str, &'static str)> {
     }
 }
 
-/// What `JsonConverter` writes with `schemas.enable=true`.
+/// Extracts the payload from the envelope that `JsonConverter` writes with `schemas.enable=true`.
 fn connect_payload(json: &str) -> Option<&str> {
     let fields = members(json)?;
     let schema = field(&fields, "schema").filter(|_| fields.len() == 2)?;
@@ -18,7 +18,7 @@ fn connect_payload(json: &str) -> Option<&str> {
     field(&fields, "payload").filter(|_| is_schema)
 }
 
-/// The row after a change, or before a delete. An event without a row stays whole.
+/// The row after a change, or before a delete. Returns `None` for an event without a row.
 fn debezium_row(json: &str) -> Option<(&str, &'static str)> {
     let fields = members(json)?;
     field(&fields, "source").filter(|source| source.starts_with('{'))?;

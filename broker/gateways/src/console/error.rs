@@ -10,13 +10,11 @@ use table_api::ApiError;
 
 const LOG_TARGET: &str = "broker::console::refusal";
 
-/// Why a request failed.
 #[derive(Debug, Clone)]
 pub(super) struct ConsoleError {
     pub(super) status: StatusCode,
     message: String,
-    /// When it is worth asking again.
-    wait: Option<Duration>,
+    retry_after: Option<Duration>,
 }
 
 impl ConsoleError {
@@ -24,7 +22,7 @@ impl ConsoleError {
         ConsoleError {
             status,
             message: message.into(),
-            wait: None,
+            retry_after: None,
         }
     }
 
@@ -36,7 +34,7 @@ impl ConsoleError {
         ConsoleError::new(StatusCode::FORBIDDEN, message)
     }
 
-    pub(super) fn missing(message: impl Into<String>) -> Self {
+    pub(super) fn not_found(message: impl Into<String>) -> Self {
         ConsoleError::new(StatusCode::NOT_FOUND, message)
     }
 
@@ -48,13 +46,13 @@ impl ConsoleError {
         let seconds = wait.as_secs() + 1;
         let message = format!("you have exceeded your quota (consumer_byte_rate): reading resumes in {seconds} s");
         ConsoleError {
-            wait: Some(wait),
+            retry_after: Some(wait),
             ..ConsoleError::new(StatusCode::TOO_MANY_REQUESTS, message)
         }
     }
 
     pub(super) fn into_response(self) -> Response {
-        let wait_ms = self.wait.map(|wait| wait.as_millis() as u64);
+        let wait_ms = self.retry_after.map(|wait| wait.as_millis() as u64);
         let text = json!({ "message": self.message, "wait_ms": wait_ms }).to_string();
         (self.status, [(header::CONTENT_TYPE, "application/json")], text).into_response()
     }
@@ -67,7 +65,7 @@ impl From<ApiError> for ConsoleError {
     }
 }
 
-/// What it was about is left out: a question for all visitors can fail on a topic or group that is not this one's to see.
+/// Omits resource names: a request made for all callers can fail on a topic or group that this caller may not see.
 impl From<ClientError> for ConsoleError {
     fn from(problem: ClientError) -> Self {
         tracing::debug!(target: LOG_TARGET, %problem, "console request failed");
@@ -77,7 +75,7 @@ impl From<ClientError> for ConsoleError {
             | ClientError::Lost { .. }
             | ClientError::TimedOut { .. } => problem.to_string(),
             ClientError::Refused { code, .. } if *code == ErrorCode::GROUP_ID_NOT_FOUND => {
-                return ConsoleError::missing("the group does not exist: it may have been deleted or have expired");
+                return ConsoleError::not_found("the group does not exist: it may have been deleted or have expired");
             }
             ClientError::Refused { code, .. } => format!("a node returned {code}"),
             ClientError::NoLeader { .. } => "a partition has no leader".to_owned(),

@@ -57,19 +57,17 @@ use worker_pool::WorkerPool;
 
 const LOG_TARGET: &str = "broker::console";
 
-/// Where the pages are.
-const PAGES: &str = "/console/";
-/// Where they ask.
-const API: &str = "/console/api/";
-/// What the audit log calls an admin listener that has no listener's login.
+const PAGES_PREFIX: &str = "/console/";
+const API_PREFIX: &str = "/console/api/";
+/// The listener name in the audit log if the admin listener has no authentication.
 const OPEN_LISTENER: &str = "ADMIN";
-/// Headers by which a proxy shows itself.
-const OF_PROXIES: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
+/// Headers that indicate a proxied request.
+const PROXY_HEADERS: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
 
 /// The console of a node.
 pub struct Console {
     context: Arc<dyn RegistryContext>,
-    inside: Arc<InternalClient>,
+    internal_client: Arc<InternalClient>,
     /// `None` if the broker has no tables.
     service: Option<TableService>,
     guard: Guard,
@@ -82,41 +80,47 @@ pub struct Console {
     history: Mutex<History>,
 }
 
-/// Whether a path is the console's, which asks the rules itself for all that it shows.
+/// Whether `path` belongs to the console, which does its own ACL checks.
 pub fn has_path(path: &str) -> bool {
-    matches!(path, "/" | "/console") || path.starts_with(PAGES)
+    matches!(path, "/" | "/console") || path.starts_with(PAGES_PREFIX)
 }
 
 impl Console {
-    /// That of the admin listener at this address; `guard` has the names that it goes by.
+    /// Creates the console for the admin listener at `admin`. `guard` has the allowed host names.
     pub fn new(
         config: &BrokerConfig,
         context: Arc<dyn RegistryContext>,
-        inside: Arc<InternalClient>,
+        internal_client: Arc<InternalClient>,
         guard: Guard,
         admin: SocketAddr,
     ) -> Arc<Self> {
         let listeners = &config.listeners.clients;
-        let lends_login = |it: &Listener| config.admin_security.as_ref() == Some(&it.name);
+        let secures_admin = |it: &Listener| config.admin_security.as_ref() == Some(&it.name);
         let policy = config.access.policy.as_ref();
         let exposure = Exposure {
-            mode: Mode::named(&config.doors.console),
+            mode: Mode::from_name(&config.doors.console),
             has_http: config.doors.http,
             is_admin_local: admin.ip().to_canonical().is_loopback(),
-            is_listener_local: listeners.iter().any(|it| lends_login(it) && it.listen.is_loopback()),
+            is_listener_local: listeners.iter().any(|it| secures_admin(it) && it.listen.is_loopback()),
             is_any_secured: listeners.iter().any(|it| it.protocol != Protocol::Plaintext),
             has_acls: policy.is_some(),
-            is_open_without_rules: policy.is_some_and(|it| it.is_open_without_rules),
+            allow_if_no_acl: policy.is_some_and(|it| it.is_open_without_rules),
         };
         if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
             tracing::warn!(target: LOG_TARGET, "weir.console=on: anyone who can reach {admin} can read records as User:ANONYMOUS");
         }
-        let service =
-            |tables| TableService::new(tables, Arc::new(TableAuthorizer::new(&context)), false, inside.clone());
+        let service = |tables| {
+            TableService::new(
+                tables,
+                Arc::new(TableAuthorizer::new(&context)),
+                false,
+                internal_client.clone(),
+            )
+        };
         Arc::new(Console {
             service: context.tables().map(service),
             context,
-            inside,
+            internal_client,
             guard,
             exposure,
             admin,
@@ -128,34 +132,35 @@ impl Console {
         })
     }
 
-    /// Its paths. A request has to bring its [`Caller`], or where nobody is asked who they are, its address.
+    /// The console's routes. Each request must carry its [`Caller`] as an extension or, on a listener without
+    /// authentication, its peer address.
     pub fn router(self: &Arc<Self>) -> Router {
         if self.exposure.mode == Mode::Off {
             return Router::new();
         }
-        // Relative, for a proxy may have put a path before it.
-        let lead_there = get(async || Redirect::temporary("console/"));
+        // The redirect is relative because a proxy may add a path prefix.
+        let redirect = get(async || Redirect::temporary("console/"));
         Router::new()
-            .route("/", lead_there.clone())
-            .route("/console", lead_there)
-            .route(PAGES, get(answer))
-            .route("/console/{*rest}", get(answer))
+            .route("/", redirect.clone())
+            .route("/console", redirect)
+            .route(PAGES_PREFIX, get(handle_request))
+            .route("/console/{*rest}", get(handle_request))
             .with_state(self.clone())
     }
 
-    async fn answer(self: Arc<Self>, request: Parts) -> Result<Response, ConsoleError> {
+    async fn handle(self: Arc<Self>, request: Parts) -> Result<Response, ConsoleError> {
         self.guard
             .check_host(&request.headers)
             .map_err(ConsoleError::forbidden)?;
         let path = request.uri.path();
-        let Some(what) = path.strip_prefix(API) else {
-            return pages::get(path.strip_prefix(PAGES).unwrap_or(path));
+        let Some(endpoint) = path.strip_prefix(API_PREFIX) else {
+            return pages::get(path.strip_prefix(PAGES_PREFIX).unwrap_or(path));
         };
         check_origin(&request.headers)?;
         let caller = self
             .caller(&request)
             .ok_or_else(|| ConsoleError::forbidden("cannot identify the caller"))?;
-        let closed = self.exposure.check(caller.has_logged_in(), is_by_proxy(&request));
+        let closed = self.exposure.check(caller.has_logged_in(), is_proxied(&request));
         let access = self.context.access();
         let session = json!({
             "node": self.node_id,
@@ -163,7 +168,7 @@ impl Console {
             "user": caller.has_logged_in().then(|| caller.info().identity().principal.to_string()),
             "closed": closed.err().map(|closed| json!({ "why": closed.why, "how": closed.how })),
         });
-        let text = match (what, closed) {
+        let text = match (endpoint, closed) {
             ("session", _) => session.to_string().into(),
             (_, Err(closed)) => {
                 return Err(ConsoleError::forbidden(format!(
@@ -172,14 +177,14 @@ impl Console {
                 )));
             }
             (_, Ok(())) => {
-                let (what, params) = (what.to_owned(), Params::read(request.uri.query()));
-                let reads = matches!(what.as_str(), "records" | "record" | "rows");
+                let (endpoint, params) = (endpoint.to_owned(), Params::parse(request.uri.query()));
+                let reads_records = matches!(endpoint.as_str(), "records" | "record" | "rows");
                 let work = async move |console| {
                     let request = ConsoleRequest::begin(console, caller).await?;
-                    let answer = dispatch(&request, &what, &params).await;
-                    request.end(answer)
+                    let result = dispatch(&request, &endpoint, &params).await;
+                    request.finish(result)
                 };
-                self.worker_pool.run(&self, reads, work).await?
+                self.worker_pool.run(&self, reads_records, work).await?
             }
         };
         Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
@@ -191,26 +196,26 @@ impl Console {
         }
         let ConnectInfo(peer) = request.extensions.get::<ConnectInfo<SocketAddr>>()?;
         let info = ConnectionInfo::new(0, *peer, self.admin, OPEN_LISTENER.into());
-        let guest = IncomingConnection::new(Authenticator::open(OPEN_LISTENER), Port::Admin, info);
-        guest.ok()?.as_it_comes()
+        let connection = IncomingConnection::new(Authenticator::open(OPEN_LISTENER), Port::Admin, info);
+        connection.ok()?.as_it_comes()
     }
 }
 
-async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
+async fn handle_request(State(console): State<Arc<Console>>, request: Request) -> Response {
     let (request, _) = request.into_parts();
-    let answer = console.answer(request).await;
-    pages::sealed(answer.unwrap_or_else(ConsoleError::into_response))
+    let response = console.handle(request).await;
+    pages::with_security_headers(response.unwrap_or_else(ConsoleError::into_response))
 }
 
-async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Result<Value, ConsoleError> {
-    match what {
+async fn dispatch(request: &ConsoleRequest, endpoint: &str, params: &Params) -> Result<Value, ConsoleError> {
+    match endpoint {
         "cluster" => cluster::get(request).await,
         "topics" => topics::list(request, params).await,
         "topic" => topics::get(request, params).await,
         "groups" => groups::list(request, params).await,
         "group" => groups::get(request, params).await,
         "records" => records::page(request, params).await,
-        "record" => records::one(request, params).await,
+        "record" => records::get(request, params).await,
         "subjects" => subjects::list(request, params).await,
         "subject" => subjects::get(request, params).await,
         "rows" => tables::rows(request, params).await,
@@ -219,7 +224,7 @@ async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Resu
     }
 }
 
-/// Only the console's own pages may ask. They send no origin, for they only get.
+/// Rejects cross-origin requests. The console's own pages only use GET, so they send no `Origin` header.
 fn check_origin(headers: &HeaderMap) -> Result<(), ConsoleError> {
     let site = headers.get("sec-fetch-site");
     match headers.contains_key(header::ORIGIN) || site.is_some_and(|site| site != "same-origin" && site != "none") {
@@ -230,12 +235,12 @@ fn check_origin(headers: &HeaderMap) -> Result<(), ConsoleError> {
     }
 }
 
-/// Whether a request shows that it has come from elsewhere, by way of a program on this machine. No browser speaks HTTP/1.0; nginx does
-/// so where nothing is set, and then also names this machine and adds no header.
-fn is_by_proxy(request: &Parts) -> bool {
+/// Whether the request appears to have come through a local proxy. HTTP/1.0 counts as a sign: no browser uses it, but
+/// nginx does by default, with a local `Host` and no proxy headers.
+fn is_proxied(request: &Parts) -> bool {
     let headers = &request.headers;
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     request.version < Version::HTTP_11
-        || !host.is_some_and(exposure::names_this_machine)
-        || OF_PROXIES.iter().any(|name| headers.contains_key(*name))
+        || !host.is_some_and(exposure::is_loopback_host)
+        || PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
 }

@@ -1,21 +1,21 @@
-//! The files of the pages, which lie in the binary as they are written, and what browsers are told to forbid them.
+//! The console's static files, embedded unmodified in the binary, and its security headers.
 
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use super::error::ConsoleError;
 
-/// Nothing comes from elsewhere or goes there, nothing runs that stands in a page, and no text can be made markup.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+/// Forbids other origins, inline scripts, and turning strings into markup.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
                       trusted-types 'none'";
-/// What each answer has.
-const SEALS: [(&str, &str); 5] = [
-    ("content-security-policy", POLICY),
+/// Added to every response.
+const SECURITY_HEADERS: [(&str, &str); 5] = [
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
     ("x-content-type-options", "nosniff"),
     ("referrer-policy", "no-referrer"),
     ("cross-origin-resource-policy", "same-origin"),
-    // Records are not left on a disk, and no script outlives an upgrade.
+    // Keeps records out of the browser's disk cache, and prevents stale scripts after an upgrade.
     ("cache-control", "no-store"),
 ];
 
@@ -49,10 +49,10 @@ const FILES: &[(&str, &str)] = files![
     "views.js",
 ];
 
-/// The file of this name; without one the first.
+/// Serves the named file, or `index.html` if the name is empty.
 pub(super) fn get(name: &str) -> Result<Response, ConsoleError> {
     let file = FILES.iter().find(|(own, _)| *own == name || name.is_empty());
-    let (name, text) = file.ok_or_else(|| ConsoleError::missing("page not found: the console is at /console/"))?;
+    let (name, text) = file.ok_or_else(|| ConsoleError::not_found("page not found: the console is at /console/"))?;
     let kind = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
@@ -62,9 +62,8 @@ pub(super) fn get(name: &str) -> Result<Response, ConsoleError> {
     Ok(([(header::CONTENT_TYPE, kind)], *text).into_response())
 }
 
-/// An answer with what each has.
-pub(super) fn sealed(mut response: Response) -> Response {
-    for (name, value) in SEALS {
+pub(super) fn with_security_headers(mut response: Response) -> Response {
+    for (name, value) in SECURITY_HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response

@@ -8,22 +8,21 @@ use serde_json::{Value, json};
 
 use super::error::ConsoleError;
 
-/// Rows on one page of a list.
-const LISTED: usize = 100;
+const ROWS_PER_PAGE: usize = 100;
 
-/// Query parameters. One without a value counts as absent.
+/// Query parameters. A parameter with an empty value counts as absent.
 pub(super) struct Params(BTreeMap<String, String>);
 
 impl Params {
-    pub(super) fn read(query: Option<&str>) -> Self {
+    pub(super) fn parse(query: Option<&str>) -> Self {
         let decode = |text: &str| {
             percent_decode_str(&text.replace('+', " "))
                 .decode_utf8_lossy()
                 .into_owned()
         };
-        let words = query.unwrap_or_default().split('&').filter_map(|it| it.split_once('='));
-        let words = words.filter(|(_, value)| !value.is_empty());
-        Params(words.map(|(name, value)| (decode(name), decode(value))).collect())
+        let pairs = query.unwrap_or_default().split('&').filter_map(|it| it.split_once('='));
+        let pairs = pairs.filter(|(_, value)| !value.is_empty());
+        Params(pairs.map(|(name, value)| (decode(name), decode(value))).collect())
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -34,7 +33,7 @@ impl Params {
         self.0.contains_key(name)
     }
 
-    /// The topic or group that it is about.
+    /// The required `name` parameter, such as a topic or group name.
     pub(super) fn name(&self) -> Result<&str, ConsoleError> {
         self.text("name")
             .ok_or_else(|| ConsoleError::invalid("the parameter 'name' is missing"))
@@ -48,7 +47,7 @@ impl Params {
         self.text(name).map(read).transpose()
     }
 
-    /// Says of a name whether it has all words of the filter, in any case.
+    /// Returns a predicate that matches names containing every word of the `filter` parameter, ignoring case.
     pub(super) fn filter(&self) -> impl Fn(&str) -> bool + use<> {
         let filter = self.text("filter").unwrap_or_default().to_lowercase();
         move |name| {
@@ -57,11 +56,16 @@ impl Params {
         }
     }
 
-    /// One page of a list, or its last where it has fewer.
+    /// Returns the requested page of a list, or the last page if the number is too high.
     pub(super) fn page<T>(&self, all: &[T], row: impl FnMut(&T) -> Value) -> Result<Value, ConsoleError> {
-        let pages = all.len().div_ceil(LISTED).max(1);
+        let pages = all.len().div_ceil(ROWS_PER_PAGE).max(1);
         let page = self.number::<usize>("page")?.unwrap_or(1).clamp(1, pages);
-        let rows: Vec<_> = all.iter().skip((page - 1) * LISTED).take(LISTED).map(row).collect();
+        let rows: Vec<_> = all
+            .iter()
+            .skip((page - 1) * ROWS_PER_PAGE)
+            .take(ROWS_PER_PAGE)
+            .map(row)
+            .collect();
         Ok(json!({ "rows": rows, "count": all.len(), "page": page, "pages": pages }))
     }
 }

@@ -18,9 +18,9 @@ use weir_network::quotas::Client;
 use super::Console;
 use super::error::ConsoleError;
 
-/// What the audit log calls the console.
+/// The console's name in the audit log.
 const AUDIT_NAME: &str = "Console";
-/// Quotas are those of the HTTP gateway.
+/// The console shares the HTTP gateway's quotas.
 const CLIENT_ID: &str = "http";
 
 /// A request in progress.
@@ -28,49 +28,49 @@ pub(super) struct ConsoleRequest {
     pub(super) console: Arc<Console>,
     pub(super) client: Arc<Cluster>,
     pub(super) caller: Caller,
-    /// Where the visitor has quotas.
-    payer: Option<Client>,
+    /// Set if quotas apply to the caller.
+    quota: Option<Client>,
 }
 
 impl ConsoleRequest {
     pub(super) async fn begin(console: Arc<Console>, caller: Caller) -> Result<Self, ConsoleError> {
         Ok(ConsoleRequest {
             client: console.client().await?,
-            payer: console.context.quotas().of(caller.info().identity(), CLIENT_ID),
+            quota: console.context.quotas().of(caller.info().identity(), CLIENT_ID),
             console,
             caller,
         })
     }
 
-    /// The text of an answer.
-    pub(super) fn end(self, answer: Result<Value, ConsoleError>) -> Result<String, ConsoleError> {
-        if !answer
+    /// Serializes the response, and keeps the Kafka client for reuse unless the cluster was unavailable.
+    pub(super) fn finish(self, result: Result<Value, ConsoleError>) -> Result<String, ConsoleError> {
+        if !result
             .as_ref()
             .is_err_and(|it| it.status == StatusCode::SERVICE_UNAVAILABLE)
         {
-            self.console.keep(self.client);
+            self.console.release_client(self.client);
         }
-        answer.map(|answer| answer.to_string())
+        result.map(|result| result.to_string())
     }
 
-    /// Whether the visitor may do so with what they have not named: it is just not shown otherwise.
-    pub(super) fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+    /// Checks an ACL without auditing. Used to hide resources that the caller did not request by name.
+    pub(super) fn is_allowed(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         self.console
             .context
             .access()
             .may(self.caller.info(), operation, kind, name)
     }
 
-    pub(super) fn sees_topic(&self, name: &str) -> bool {
-        self.may(Operation::Describe, ResourceType::Topic, name)
+    pub(super) fn can_see_topic(&self, name: &str) -> bool {
+        self.is_allowed(Operation::Describe, ResourceType::Topic, name)
     }
 
-    pub(super) fn sees_cluster(&self) -> bool {
-        self.may(Operation::Describe, ResourceType::Cluster, CLUSTER)
+    pub(super) fn can_see_cluster(&self) -> bool {
+        self.is_allowed(Operation::Describe, ResourceType::Cluster, CLUSTER)
     }
 
-    /// Refuses what the visitor has asked for and may not do, and tells the audit log.
-    pub(super) fn needs(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ConsoleError> {
+    /// Checks an ACL for a resource that the caller requested, and audits a denial.
+    pub(super) fn authorize(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ConsoleError> {
         let info = self.caller.info();
         if (self.console.context.access()).allows_in(Some(AUDIT_NAME), info, (operation, kind), name) {
             return Ok(());
@@ -82,9 +82,10 @@ impl ConsoleRequest {
         )))
     }
 
-    /// A topic that the visitor has named. Whether it exists is only told to who may do this with it.
+    /// Looks up a topic. Authorizes `operation` first, so that unauthorized callers cannot learn whether the topic
+    /// exists.
     pub(super) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, ConsoleError> {
-        self.needs(operation, ResourceType::Topic, name)?;
+        self.authorize(operation, ResourceType::Topic, name)?;
         let context = &self.console.context;
         if context.node().image().topic(name).is_none()
             && let Some(tables) = context.tables()
@@ -94,28 +95,28 @@ impl ConsoleRequest {
             confirmed.map_err(|error| ConsoleError::unavailable(error.to_string()))?;
         }
         let topic = context.node().image().topic(name).cloned();
-        topic.ok_or_else(|| ConsoleError::missing(format!("topic '{name}' does not exist")))
+        topic.ok_or_else(|| ConsoleError::not_found(format!("topic '{name}' does not exist")))
     }
 
-    /// How many bytes the visitor may read now at once, unless they have read too much lately.
-    pub(super) fn allowance(&self) -> Result<usize, ConsoleError> {
-        let Some(payer) = &self.payer else {
+    /// Returns the bytes that the caller's quota allows in one read, or an error if the caller is throttled.
+    pub(super) fn check_quota(&self) -> Result<usize, ConsoleError> {
+        let Some(quota) = &self.quota else {
             return Ok(usize::MAX);
         };
-        match payer.charge(Kind::Consume, 0.0) {
-            0 => Ok(usize::try_from(payer.most_read()).unwrap_or(usize::MAX)),
+        match quota.charge(Kind::Consume, 0.0) {
+            0 => Ok(usize::try_from(quota.most_read()).unwrap_or(usize::MAX)),
             pause_ms => Err(ConsoleError::over_quota(Duration::from_millis(pause_ms))),
         }
     }
 
-    /// Counts bytes that were read for the visitor, shown or not.
-    pub(super) fn has_read(&self, bytes: usize) {
-        if let Some(payer) = &self.payer {
-            payer.charge(Kind::Consume, bytes as f64);
+    /// Charges bytes read to the caller's quota, whether or not they are shown.
+    pub(super) fn charge_read(&self, bytes: usize) {
+        if let Some(quota) = &self.quota {
+            quota.charge(Kind::Consume, bytes as f64);
         }
     }
 
-    /// What was set for a topic itself.
+    /// Returns a topic-level config override.
     pub(super) fn setting(&self, topic: &str, name: &str) -> Option<String> {
         let image = self.console.context.node().image();
         image.overrides(Configured::Topic, topic).get(name).cloned()

@@ -1,4 +1,4 @@
-//! The schema registry's subjects and versions. The registry's own routes answer, so their ACLs apply.
+//! The schema registry's subjects and versions. Requests go through the registry's own routes, so their ACLs apply.
 
 use axum::http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -27,7 +27,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
 
 async fn read<T: DeserializeOwned>(request: &ConsoleRequest, path: &str) -> Result<T, ConsoleError> {
     let registry = request.console.context.registry();
-    let registry = registry.ok_or_else(|| ConsoleError::missing("this node does not serve the schema registry"))?;
+    let registry = registry.ok_or_else(|| ConsoleError::not_found("this node does not serve the schema registry"))?;
     let body = registry.get(path, request.caller.clone()).await.map_err(|error| {
         let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::BAD_GATEWAY);
         ConsoleError::new(status, error.message)

@@ -8,15 +8,14 @@ use serde_json::{Value, json};
 use table_api::{ApiError, Operation as TableOperation, Reply, Request, Search, Table};
 use weir_network::authorization::{Operation, ResourceType};
 
-use super::decode::{MAX_SHOWN, show};
+use super::decode::{MAX_DISPLAY_BYTES, render};
 use super::error::ConsoleError;
 use super::params::Params;
 use super::request::ConsoleRequest;
 
 /// The query parameters that the console supports. None of them writes or streams.
 const PARAMS: [&str; 8] = ["where", "order", "prefix", "after", "scan", "explain", "count", "stats"];
-/// The rows of a page.
-const ROWS: usize = 50;
+const ROWS_PER_PAGE: usize = 50;
 
 pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
     let name = params.name()?;
@@ -27,12 +26,12 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
              Warning: compaction then deletes all but the latest record of each key"
         )));
     };
-    request.allowance()?;
+    request.check_quota()?;
     let query = query(Table::named(name), params).map_err(ApiError::from)?;
     let reply = service.read(&request.caller, &query).await?.into_reply()?;
-    request.has_read(reply.size());
+    request.charge_read(reply.size());
     // The permission may have been revoked during a long query.
-    request.needs(Operation::Read, ResourceType::Topic, name)?;
+    request.authorize(Operation::Read, ResourceType::Topic, name)?;
     let (found, values, next) = match reply {
         Reply::Page(page) => (page.rows, page.values, page.next),
         Reply::Rows(rows, values) => (rows.into_iter().flatten().map(|(row, _)| row).collect(), values, None),
@@ -46,8 +45,8 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
             &row.value
         };
         let (key, value) = (
-            show(request, &row.key, MAX_SHOWN).await,
-            show(request, value, MAX_SHOWN).await,
+            render(request, &row.key, MAX_DISPLAY_BYTES).await,
+            render(request, value, MAX_DISPLAY_BYTES).await,
         );
         let expires = row.expires.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let expires = expires.map(|time| time.as_millis() as u64);
@@ -65,7 +64,7 @@ fn query(table: Table, params: &Params) -> model::Result<Request> {
     let query = PARAMS
         .iter()
         .filter_map(|name| Some((name.to_string(), params.text(name)?.to_owned())));
-    let query = query.chain((!params.has("count")).then(|| ("limit".to_owned(), ROWS.to_string())));
+    let query = query.chain((!params.has("count")).then(|| ("limit".to_owned(), ROWS_PER_PAGE.to_string())));
     table.search(Search::parse(query.collect(), Vec::new())?)
 }
 

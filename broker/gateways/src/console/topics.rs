@@ -1,4 +1,4 @@
-//! The list of topics, and what is known of one beside its records.
+//! The topic list, and one topic's partitions and settings.
 
 use std::cmp::Reverse;
 
@@ -9,18 +9,18 @@ use weir_network::authorization::{Operation, ResourceType};
 use super::error::ConsoleError;
 use super::params::Params;
 use super::request::ConsoleRequest;
-use super::snapshot::{self, Summary, offsets, partitions};
+use super::snapshot::{self, TopicSummary, offsets, partitions};
 
-/// Sizes are what disks say, and so for who may describe the cluster.
+/// Lists topics. Sizes come from the log directories, so they require Describe on the cluster.
 pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
     let snapshot = snapshot::get(&request.console, &request.client).await?;
-    let (sees_cluster, is_wanted) = (request.sees_cluster(), params.filter());
-    let bytes = |it: &Summary| it.bytes.filter(|_| sees_cluster);
-    let is_listed = |it: &&Summary| {
+    let (sees_cluster, is_wanted) = (request.can_see_cluster(), params.filter());
+    let bytes = |it: &TopicSummary| it.bytes.filter(|_| sees_cluster);
+    let is_listed = |it: &&TopicSummary| {
         (params.has("internal") || !it.is_internal)
             && is_wanted(&it.name)
             && (!params.has("tables") || request.is_table(&it.name))
-            && request.sees_topic(&it.name)
+            && request.can_see_topic(&it.name)
     };
     let mut topics: Vec<_> = snapshot.topics.iter().filter(is_listed).collect();
     match params.text("sort") {
@@ -56,7 +56,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
     let topic = client.topic(name).await?;
     let begins = offsets(client, partitions(&topic), OffsetSpec::Earliest).await?;
     let ends = offsets(client, partitions(&topic), OffsetSpec::Latest).await?;
-    let snapshot = match request.sees_cluster() {
+    let snapshot = match request.can_see_cluster() {
         true => snapshot::get(&request.console, client).await.ok(),
         false => None,
     };
@@ -90,7 +90,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
 }
 
 async fn settings(request: &ConsoleRequest, name: &str) -> Result<Vec<Value>, ConsoleError> {
-    request.needs(Operation::DescribeConfigs, ResourceType::Topic, name)?;
+    request.authorize(Operation::DescribeConfigs, ResourceType::Topic, name)?;
     let resource = Resource {
         kind: ResourceKind::Topic,
         name: name.to_owned(),

@@ -15,52 +15,52 @@ use tokio::time::{sleep, timeout};
 use super::error::ConsoleError;
 use super::{Console, history, lag};
 
-/// Requests that read records or rows at the same time.
-const READERS: usize = 2;
-/// Other requests at the same time.
-const OTHER_REQUESTS: usize = 4;
-/// Requests that are worked on or wait.
+/// Maximum concurrent requests that read records or rows.
+const MAX_READERS: usize = 2;
+/// Maximum concurrent requests of all other kinds.
+const MAX_OTHER_REQUESTS: usize = 4;
+/// Maximum requests running or queued.
 const MAX_REQUESTS: usize = 128;
-/// How long a request may take, with its wait.
+/// Includes the time spent queued.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one question to a node may take.
+/// Timeout for one Kafka request to a node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
-/// So long after the last visit lag is still noted.
-const KEEP_SAMPLING: Duration = Duration::from_millis(history::SPAN_MS as u64);
-/// Noting lag takes at most one of so many parts of the time.
-const REST: u32 = 10;
+/// Lag sampling continues for this long after the last console request.
+const KEEP_SAMPLING: Duration = Duration::from_millis(history::RETENTION_MS as u64);
+/// The pause after a lag sample is at least this multiple of the time that the sample took.
+const SAMPLE_BACKOFF_FACTOR: u32 = 10;
 
 /// Runs the console's requests.
 pub(super) struct WorkerPool {
-    /// From the first visit on: the runtime, and when the last one was.
-    open: Mutex<Option<(Handle, Instant)>>,
-    visited: Notify,
+    /// The runtime and the time of the last request. `None` until the first request.
+    runtime: Mutex<Option<(Handle, Instant)>>,
+    request_arrived: Notify,
     requests: Semaphore,
-    readers: Arc<Semaphore>,
-    others: Arc<Semaphore>,
-    unsent: Arc<Semaphore>,
-    /// Clients that nobody uses. Each request has its own, so that a node that hangs holds up only those who need it.
-    clients: Mutex<Vec<Arc<Cluster>>>,
+    reader_permits: Arc<Semaphore>,
+    other_permits: Arc<Semaphore>,
+    response_memory: Arc<Semaphore>,
+    /// Idle Kafka clients. Each request uses its own, so a hung node delays only the requests that need it.
+    idle_clients: Mutex<Vec<Arc<Cluster>>>,
 }
 
 impl Default for WorkerPool {
     fn default() -> Self {
         WorkerPool {
-            open: Mutex::default(),
-            visited: Notify::new(),
+            runtime: Mutex::default(),
+            request_arrived: Notify::new(),
             requests: Semaphore::new(MAX_REQUESTS),
-            readers: Arc::new(Semaphore::new(READERS)),
-            others: Arc::new(Semaphore::new(OTHER_REQUESTS)),
-            unsent: Arc::new(Semaphore::new(storage::memory::Budget::Console.bytes())),
-            clients: Mutex::default(),
+            reader_permits: Arc::new(Semaphore::new(MAX_READERS)),
+            other_permits: Arc::new(Semaphore::new(MAX_OTHER_REQUESTS)),
+            response_memory: Arc::new(Semaphore::new(storage::memory::Budget::Console.bytes())),
+            idle_clients: Mutex::default(),
         }
     }
 }
 
-/// A response that is charged until it is sent.
+/// A response that counts against the console's memory budget until it is sent.
 struct PendingResponse {
     text: String,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl AsRef<[u8]> for PendingResponse {
@@ -70,56 +70,65 @@ impl AsRef<[u8]> for PendingResponse {
 }
 
 impl WorkerPool {
-    /// Has the text of an answer made, once there is a place; `reads`: of records or rows.
+    /// Waits for a permit, runs `work` on a console thread, and returns the response body.
     pub(super) async fn run(
         &self,
         console: &Arc<Console>,
-        reads: bool,
+        reads_records: bool,
         work: impl AsyncFnOnce(Arc<Console>) -> Result<String, ConsoleError> + Send + 'static,
     ) -> Result<Bytes, ConsoleError> {
         let busy = || ConsoleError::unavailable("the console is busy: try again in a moment");
         let _request = self.requests.try_acquire().map_err(|_| busy())?;
-        let (runtime, console) = (self.opened(console)?, console.clone());
-        let places = if reads { &self.readers } else { &self.others }.clone();
+        let (runtime, console) = (self.ensure_started(console)?, console.clone());
+        let permits = if reads_records {
+            &self.reader_permits
+        } else {
+            &self.other_permits
+        }
+        .clone();
         let done = async move {
-            let place = places.acquire_owned().await.map_err(|_| busy())?;
-            let (mut answer, answered) = oneshot::channel();
+            let permit = permits.acquire_owned().await.map_err(|_| busy())?;
+            let (mut sender, receiver) = oneshot::channel();
             runtime.clone().spawn_blocking(move || {
-                let _place = place;
+                let _running = permit;
                 let done = runtime.block_on(async {
                     tokio::select! {
                         done = work(console) => Some(done),
-                        () = answer.closed() => None,
+                        () = sender.closed() => None,
                     }
                 });
-                done.map(|done| answer.send(done))
+                done.map(|done| sender.send(done))
             });
             let failed = |_| ConsoleError::unavailable("internal error: see the broker's log");
-            answered.await.map_err(failed)?
+            receiver.await.map_err(failed)?
         };
-        let late =
+        let timed_out =
             |_| ConsoleError::unavailable(format!("the request timed out after {} s", REQUEST_TIMEOUT.as_secs()));
-        let text: String = timeout(REQUEST_TIMEOUT, done).await.map_err(late)??;
+        let text: String = timeout(REQUEST_TIMEOUT, done).await.map_err(timed_out)??;
         let bytes = u32::try_from(text.len()).unwrap_or(u32::MAX);
-        let _room = self.unsent.clone().try_acquire_many_owned(bytes).map_err(|_| busy())?;
-        Ok(Bytes::from_owner(PendingResponse { text, _room }))
+        let _permit = self
+            .response_memory
+            .clone()
+            .try_acquire_many_owned(bytes)
+            .map_err(|_| busy())?;
+        Ok(Bytes::from_owner(PendingResponse { text, _permit }))
     }
 
-    /// Notes a visit. The first one starts the thread.
-    fn opened(&self, console: &Arc<Console>) -> Result<Handle, ConsoleError> {
-        let mut open = self.open.lock();
-        let runtime = match open.take() {
+    /// Records the time of a request and returns the runtime, starting its thread on first use.
+    fn ensure_started(&self, console: &Arc<Console>) -> Result<Handle, ConsoleError> {
+        let mut state = self.runtime.lock();
+        let runtime = match state.take() {
             Some((runtime, _)) => runtime,
             None => start(console.clone())
                 .map_err(|error| ConsoleError::unavailable(format!("cannot start the console's thread: {error}")))?,
         };
-        *open = Some((runtime.clone(), Instant::now()));
-        self.visited.notify_waiters();
+        *state = Some((runtime.clone(), Instant::now()));
+        self.request_arrived.notify_waiters();
         Ok(runtime)
     }
 
     fn is_in_use(&self) -> bool {
-        self.open
+        self.runtime
             .lock()
             .as_ref()
             .is_some_and(|(_, last)| last.elapsed() < KEEP_SAMPLING)
@@ -127,57 +136,58 @@ impl WorkerPool {
 }
 
 impl Console {
-    /// A client of the cluster, with a node's rights.
+    /// Takes an idle Kafka client or connects a new one. It has a node's permissions.
     pub(super) async fn client(&self) -> Result<Arc<Cluster>, ClientError> {
-        let kept = self.worker_pool.clients.lock().pop();
+        let kept = self.worker_pool.idle_clients.lock().pop();
         match kept {
             Some(client) => Ok(client),
-            None => self.inside.kafka("weir-console", NODE_TIMEOUT).await,
+            None => self.internal_client.kafka("weir-console", NODE_TIMEOUT).await,
         }
     }
 
-    /// Keeps one that has had all its answers.
-    pub(super) fn keep(&self, client: Arc<Cluster>) {
-        self.worker_pool.clients.lock().push(client);
+    /// Returns a client to the pool. It must have no requests in flight.
+    pub(super) fn release_client(&self, client: Arc<Cluster>) {
+        self.worker_pool.idle_clients.lock().push(client);
     }
 }
 
 fn start(console: Arc<Console>) -> std::io::Result<Handle> {
     const NAME: &str = "weir-console";
-    let (tell, told) = std::sync::mpsc::channel();
-    // A runtime must not be dropped within another, as it would be where there is no thread for it.
+    let (sender, receiver) = std::sync::mpsc::channel();
+    // The runtime is built on the new thread. Otherwise a failed spawn would drop it inside another runtime, which
+    // panics.
     let run = move || match Builder::new_current_thread().enable_all().thread_name(NAME).build() {
         Ok(runtime) => {
-            let _ = tell.send(Ok(runtime.handle().clone()));
+            let _ = sender.send(Ok(runtime.handle().clone()));
             runtime.block_on(sample_lag(&console));
         }
-        Err(error) => drop(tell.send(Err(error))),
+        Err(error) => drop(sender.send(Err(error))),
     };
     std::thread::Builder::new().name(NAME.to_owned()).spawn(run)?;
-    told.recv().map_err(std::io::Error::other)?
+    receiver.recv().map_err(std::io::Error::other)?
 }
 
-/// Notes the groups' lag while somebody may come back for it; then gives up all that the console holds, until the next visit.
+/// Samples group lag while the console is in use. Once it is idle, frees its clients and caches until the next request.
 async fn sample_lag(console: &Console) {
-    let each = Duration::from_millis(history::STEP_MS as u64);
-    let mut pause = each;
+    let interval = Duration::from_millis(history::STEP_MS as u64);
+    let mut pause = interval;
     loop {
         sleep(pause).await;
-        let visited = console.worker_pool.visited.notified();
+        let next_request = console.worker_pool.request_arrived.notified();
         if !console.worker_pool.is_in_use() {
-            console.worker_pool.clients.lock().clear();
+            console.worker_pool.idle_clients.lock().clear();
             *console.history.lock() = history::History::default();
-            console.snapshot.forget().await;
-            console.lags.forget().await;
-            visited.await;
+            console.snapshot.clear().await;
+            console.lags.clear().await;
+            next_request.await;
             continue;
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         if let Ok(client) = console.client().await
             && lag::get(console, &client).await.is_ok()
         {
-            console.keep(client);
+            console.release_client(client);
         }
-        pause = each.max(begun.elapsed() * REST);
+        pause = interval.max(started.elapsed() * SAMPLE_BACKOFF_FACTOR);
     }
 }

@@ -21,10 +21,10 @@ impl Channel {
         let ((head, body), client) = (request.into_parts(), &self.client);
         let caller = self.login.lock().await.visitor(&head.headers).await;
         let caller = caller.ok_or_else(|| failed(Code::Unauthenticated, "unauthorized", Login::ASKED))?;
-        self.login_state.set();
+        self.login_state.set_authenticated();
         let method = grpc::Method::of(head.uri.path())?;
         self.throttle(&caller).await;
-        let read = client.body(&head.headers, body, grpc::MAX_BYTES).await;
+        let read = client.read_body(&head.headers, body, grpc::MAX_BYTES).await;
         let (message, mut reservation) = read.map_err(|error| match error.status {
             413 => status(error.with(
                 "message",

@@ -28,33 +28,34 @@ use pre_auth::{LoginState, PreAuthStream};
 
 const LOG_TARGET: &str = "broker::doors::http::grpc";
 
-/// Calls of a connection at a time. Clients keep further ones waiting.
+/// Maximum concurrent calls per connection. Clients queue further calls.
 const MAX_CALLS: u32 = 128;
-/// Bytes of a call that may be sent before they are read. The connection has that for each call: else those that wait for memory could keep
-/// the one that has it from arriving.
-const WINDOW: u32 = 64 << 10;
-/// Bytes of a call's metadata, with its token.
-const HEAD_BYTES: u32 = 32 << 10;
-/// A connection is closed that gives up more calls than this within so long: each may have cost more than it did the client.
+/// The flow-control window per call. The connection window covers all calls, so that calls waiting for memory cannot
+/// block the upload of the call that holds it.
+const STREAM_WINDOW_BYTES: u32 = 64 << 10;
+/// Maximum size of a call's metadata, including its token.
+const MAX_METADATA_BYTES: u32 = 32 << 10;
+/// A connection that cancels more than this many calls in this period is closed: a cancelled call can cost the server
+/// more than the client.
 const MAX_RESETS: (u32, Duration) = (2_000, Duration::from_secs(10));
-/// How long a client without calls has to take note that its connection ends.
+/// How long an idle client has to acknowledge a graceful shutdown.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
 
 /// The gRPC gateway.
 pub struct Grpc(pub(crate) Arc<TableService>);
 
-/// What the calls of a connection share.
+/// State shared by the calls of one connection.
 struct Channel {
     service: Arc<TableService>,
     client: ClientConnection,
-    /// One call at a time is checked: the others then find its password known.
+    /// Calls authenticate one at a time, so that later calls hit the cached login.
     login: tokio::sync::Mutex<Login>,
     login_state: Arc<LoginState>,
-    /// How many calls are not answered to their end.
+    /// The number of calls in flight.
     calls: watch::Sender<usize>,
-    /// How many were given up, and since when that is counted.
+    /// The number of cancelled calls, and the start of the counting period.
     resets: Mutex<(u32, Instant)>,
-    resets_too_many: Notify,
+    reset_limit_exceeded: Notify,
 }
 
 impl ProtocolHandler for Grpc {
@@ -72,7 +73,7 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
         login_state: LoginState::new(!stream.guest.asks_for_login()),
         calls: watch::Sender::new(0),
         resets: Mutex::new((0, Instant::now())),
-        resets_too_many: Notify::new(),
+        reset_limit_exceeded: Notify::new(),
     });
     let service = service_fn({
         let channel = channel.clone();
@@ -85,10 +86,10 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
     let connection = http2::Builder::new(TokioExecutor::new())
         .max_concurrent_streams(MAX_CALLS)
         .max_pending_accept_reset_streams(2 * MAX_CALLS as usize)
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(2 * MAX_CALLS * WINDOW)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(2 * MAX_CALLS * STREAM_WINDOW_BYTES)
         .max_send_buf_size(grpc::PIECE_BYTES)
-        .max_header_list_size(HEAD_BYTES)
+        .max_header_list_size(MAX_METADATA_BYTES)
         .auto_date_header(false)
         .serve_connection(stream, service);
     let mut connection = pin!(connection);
@@ -99,22 +100,22 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
             }
             return;
         }
-        () = channel.resets_too_many.notified() => return tracing::debug!(target: LOG_TARGET, "gRPC connection closed: the client cancels too many calls"),
-        () = ordered(&control, |order| !matches!(order, Order::GoOn)) => {}
-        () = channel.without_calls(idle) => {}
+        () = channel.reset_limit_exceeded.notified() => return tracing::debug!(target: LOG_TARGET, "gRPC connection closed: the client cancels too many calls"),
+        () = wait_for_control(&control, |order| !matches!(order, Order::GoOn)) => {}
+        () = channel.wait_until_idle(idle) => {}
     }
-    // Streams end with a status, other calls are answered, and the client makes its next ones elsewhere.
+    // Graceful shutdown: streams end with a status, unary calls complete, and new calls need another connection.
     channel.client.closing.send_replace(true);
     connection.as_mut().graceful_shutdown();
     tokio::select! {
         _ = connection => {}
-        () = ordered(&control, |order| matches!(order, Order::Abort)) => {}
-        () = channel.without_calls(Some(CLOSE_GRACE)) => {}
+        () = wait_for_control(&control, |order| matches!(order, Order::Abort)) => {}
+        () = channel.wait_until_idle(Some(CLOSE_GRACE)) => {}
     }
 }
 
-async fn ordered(control: &Control, is_it: fn(Order) -> bool) {
-    poll_fn(|cx| match is_it(control.order(cx)) {
+async fn wait_for_control(control: &Control, predicate: fn(Order) -> bool) {
+    poll_fn(|cx| match predicate(control.order(cx)) {
         true => Poll::Ready(()),
         false => Poll::Pending,
     })
@@ -122,8 +123,8 @@ async fn ordered(control: &Control, is_it: fn(Order) -> bool) {
 }
 
 impl Channel {
-    /// Waits until there has been no call for so long.
-    async fn without_calls(&self, time: Option<Duration>) {
+    /// Waits until no call has been active for `time`, or forever if it is `None`.
+    async fn wait_until_idle(&self, time: Option<Duration>) {
         let Some(time) = time else { return pending().await };
         let mut calls = self.calls.subscribe();
         loop {
@@ -134,16 +135,16 @@ impl Channel {
         }
     }
 
-    /// The client has given a call up.
-    fn note_reset(&self) {
-        let (most, within) = MAX_RESETS;
+    /// Counts a call cancelled by the client.
+    fn record_reset(&self) {
+        let (max, period) = MAX_RESETS;
         let mut resets = self.resets.lock();
-        if resets.1.elapsed() > within {
+        if resets.1.elapsed() > period {
             *resets = (0, Instant::now());
         }
         resets.0 += 1;
-        if resets.0 > most {
-            self.resets_too_many.notify_one();
+        if resets.0 > max {
+            self.reset_limit_exceeded.notify_one();
         }
     }
 }

@@ -11,25 +11,25 @@ use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use weir_network::connection::handover::HandedOver;
 
-/// The rest waits until a login succeeds or the unauthenticated connection times out.
+/// After this many bytes, reading pauses until a login succeeds or the connection times out.
 const PRE_AUTH_BYTES: usize = 128 << 10;
 
 /// Whether a login has succeeded, or none is required.
 pub(super) struct LoginState {
-    is: AtomicBool,
+    authenticated: AtomicBool,
     reader: AtomicWaker,
 }
 
 impl LoginState {
-    pub(super) fn new(is: bool) -> Arc<Self> {
+    pub(super) fn new(authenticated: bool) -> Arc<Self> {
         Arc::new(LoginState {
-            is: is.into(),
+            authenticated: authenticated.into(),
             reader: AtomicWaker::new(),
         })
     }
 
-    pub(super) fn set(&self) {
-        if !self.is.swap(true, SeqCst) {
+    pub(super) fn set_authenticated(&self) {
+        if !self.authenticated.swap(true, SeqCst) {
             self.reader.wake();
         }
     }
@@ -39,7 +39,7 @@ impl LoginState {
 pub(super) struct PreAuthStream {
     stream: HandedOver,
     login_state: Arc<LoginState>,
-    left: usize,
+    remaining_bytes: usize,
 }
 
 impl PreAuthStream {
@@ -47,22 +47,22 @@ impl PreAuthStream {
         PreAuthStream {
             stream,
             login_state,
-            left: PRE_AUTH_BYTES,
+            remaining_bytes: PRE_AUTH_BYTES,
         }
     }
 }
 
 impl AsyncRead for PreAuthStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.left == 0 && !self.login_state.is.load(SeqCst) {
+        if self.remaining_bytes == 0 && !self.login_state.authenticated.load(SeqCst) {
             self.login_state.reader.register(cx.waker());
-            if !self.login_state.is.load(SeqCst) {
+            if !self.login_state.authenticated.load(SeqCst) {
                 return Poll::Pending;
             }
         }
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        self.left = self.left.saturating_sub(buffer.filled().len() - before);
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(buffer.filled().len() - before);
         polled
     }
 }

@@ -1,6 +1,7 @@
 //! Sends the messages and the status of a call.
 //!
-//! A call runs beside its stream, which is not looked at while the client reads nothing: so it can give up by itself, and free what it holds.
+//! Each call runs in its own task, because its response body is not polled while the client is not reading. The task
+//! can then time out and free its memory.
 
 use std::io;
 use std::pin::Pin;
@@ -20,9 +21,9 @@ use weir_network::server::Workers;
 use super::Channel;
 use crate::http::{ClientConnection, error_response};
 
-const KIND: &str = "application/grpc";
+const GRPC_CONTENT_TYPE: &str = "application/grpc";
 
-/// Answers a request of HTTP/2.
+/// Handles one HTTP/2 request.
 pub(super) async fn respond(channel: Arc<Channel>, request: Request<Incoming>) -> Response {
     let kind = request.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     if request.method() != Method::POST || !matches!(kind, Some(b"application/grpc" | b"application/grpc+proto")) {
@@ -30,66 +31,66 @@ pub(super) async fn respond(channel: Arc<Channel>, request: Request<Incoming>) -
         return error_response(ApiError::new(415, "invalid", message));
     }
     let mut body = ResponseBody::begin(channel, request);
-    body.first = body.pieces.recv().await;
+    body.first = body.chunks.recv().await;
     let mut response = Response::new(Body::empty());
     match body.first {
         Some(_) => *response.body_mut() = Body::new(body),
-        // A status alone stands in the head: then a client knows that nothing was answered.
+        // A Trailers-Only response: the status goes in the headers, which tells the client that no message was sent.
         None => {
             let status = std::future::poll_fn(|cx| body.poll_status(cx)).await;
             *response.headers_mut() = status.unwrap_or_default();
         }
     }
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(GRPC_CONTENT_TYPE));
     headers.insert("grpc-accept-encoding", HeaderValue::from_static("identity"));
     response
 }
 
 /// Passes a call's messages to its response body.
 pub(super) struct MessageSender {
-    pieces: mpsc::Sender<Bytes>,
-    /// A part of a message is sent, and the rest is not.
-    is_cut: bool,
+    chunks: mpsc::Sender<Bytes>,
+    /// A message has been sent only in part.
+    is_mid_message: bool,
 }
 
 impl MessageSender {
-    /// Sends messages, which are counted until the client has taken them.
+    /// Sends messages, charging them to the response memory budget until the client has read them.
     pub(super) async fn send(&mut self, messages: Messages, client: &ClientConnection) -> Result<(), Status> {
         let _share = client.charge(messages.bytes());
         for whole in messages.into_pieces() {
-            // Copies, for a part that is never read would keep all of them.
-            for piece in whole.chunks(PIECE_BYTES) {
+            // Chunks are copied, because one unread slice would keep the whole buffer alive.
+            for chunk in whole.chunks(PIECE_BYTES) {
                 let sent =
-                    tokio::time::timeout(client.body_timeout, self.pieces.send(Bytes::copy_from_slice(piece))).await;
+                    tokio::time::timeout(client.body_timeout, self.chunks.send(Bytes::copy_from_slice(chunk))).await;
                 if !matches!(sent, Ok(Ok(()))) {
                     let message = format!("the client has read nothing for {:?}", client.body_timeout);
                     return Err(failed(Code::Unavailable, "unavailable", &message));
                 }
-                self.is_cut = true;
+                self.is_mid_message = true;
             }
-            self.is_cut = false;
+            self.is_mid_message = false;
         }
         Ok(())
     }
 }
 
-/// The messages of a call, and its status behind them. The call ends when this is dropped.
+/// A call's messages, followed by its status. Dropping the body cancels the call.
 struct ResponseBody {
     channel: Arc<Channel>,
     first: Option<Bytes>,
-    pieces: mpsc::Receiver<Bytes>,
-    /// Until it has ended: with no status where that would come in the midst of a message.
+    chunks: mpsc::Receiver<Bytes>,
+    /// Set until the call ends. Yields no status if the call ended in the middle of a message.
     call: Option<oneshot::Receiver<Option<Status>>>,
 }
 
 impl ResponseBody {
     fn begin(channel: Arc<Channel>, request: Request<Incoming>) -> Self {
         channel.calls.send_modify(|calls| *calls += 1);
-        let (send, pieces) = mpsc::channel(1);
+        let (send, chunks) = mpsc::channel(1);
         let mut sender = MessageSender {
-            pieces: send,
-            is_cut: false,
+            chunks: send,
+            is_mid_message: false,
         };
         let shared = channel.clone();
         let (mut done, call) = oneshot::channel();
@@ -99,12 +100,12 @@ impl ResponseBody {
                 () = done.closed() => return,
                 ended = shared.call(request, &mut sender) => ended,
             };
-            _ = done.send((!sender.is_cut).then(|| ended.err().unwrap_or_else(|| Status::ok(""))));
+            _ = done.send((!sender.is_mid_message).then(|| ended.err().unwrap_or_else(|| Status::ok(""))));
         });
         ResponseBody {
             channel,
             first: None,
-            pieces,
+            chunks,
             call: Some(call),
         }
     }
@@ -137,12 +138,12 @@ impl HttpBody for ResponseBody {
         if self.call.is_none() {
             return Poll::Ready(None);
         }
-        let piece = match self.first.take() {
+        let chunk = match self.first.take() {
             Some(first) => Some(first),
-            None => ready!(self.pieces.poll_recv(cx)),
+            None => ready!(self.chunks.poll_recv(cx)),
         };
-        let frame = match piece {
-            Some(piece) => Some(Frame::data(piece)),
+        let frame = match chunk {
+            Some(chunk) => Some(Frame::data(chunk)),
             None => ready!(self.poll_status(cx)).map(Frame::trailers),
         };
         Poll::Ready(Some(
@@ -154,7 +155,7 @@ impl HttpBody for ResponseBody {
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         if self.call.take().is_some() {
-            self.channel.note_reset();
+            self.channel.record_reset();
         }
         self.channel.calls.send_modify(|calls| *calls -= 1);
     }

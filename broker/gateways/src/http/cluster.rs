@@ -1,4 +1,4 @@
-//! How the cluster stands, `/cluster`, as the node that is asked knows it.
+//! `/cluster`: the cluster status as seen by this node.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,32 @@ use node::metadata::quorum::Quorum;
 use node::peers::{NodeStatus, OfflineReplica, PartitionName, PartitionStatus, StopImpact};
 use serde_json::{Value, json};
 
-/// As tools read it.
-pub(crate) fn status_json(asked: &Node) -> Value {
-    let standing = asked.standing();
-    let impacts = asked.stop_impacts(&standing);
-    let relayed = standing.nodes.iter().filter_map(|to| {
-        let through = asked.peers().relay_to(to.id)?;
-        Some(json!({"from": asked.meta().node_id, "to": to.id, "through": through}))
+/// The cluster status in the JSON format that the CLI reads.
+pub(crate) fn status_json(local: &Node) -> Value {
+    let status = local.standing();
+    let impacts = local.stop_impacts(&status);
+    let relayed = status.nodes.iter().filter_map(|to| {
+        let through = local.peers().relay_to(to.id)?;
+        Some(json!({"from": local.meta().node_id, "to": to.id, "through": through}))
     });
-    let image = asked.image();
-    let ids = || standing.nodes.iter().map(|node| node.id);
+    let image = local.image();
+    let ids = || status.nodes.iter().map(|node| node.id);
     let roles: BTreeMap<i32, &str> = ids().map(|id| (id, image.roles(id).name())).collect();
     let quorum = Quorum::of(&image);
     let reserved = ids().filter(|id| quorum.as_ref().is_some_and(|quorum| quorum.reserves(*id)));
     json!({
-        "controller": standing.controller,
-        "voters": asked.usable_metadata_voters(),
+        "controller": status.controller,
+        "voters": local.usable_metadata_voters(),
         "listed_voters": quorum.as_ref().map(Quorum::listed),
         "reserved_voters": reserved.collect::<Vec<_>>(),
         "roles": roles,
         "relayed": relayed.collect::<Vec<_>>(),
-        "nodes": standing.nodes.iter().map(|it| node(it, &impacts[&it.id])).collect::<Vec<_>>(),
-        "lacking": standing.lacking.iter().map(partition).collect::<Vec<_>>(),
+        "nodes": status.nodes.iter().map(|it| node_json(it, &impacts[&it.id])).collect::<Vec<_>>(),
+        "lacking": status.lacking.iter().map(partition_json).collect::<Vec<_>>(),
     })
 }
 
-fn node(node: &NodeStatus, impact: &StopImpact) -> Value {
+fn node_json(node: &NodeStatus, impact: &StopImpact) -> Value {
     let names = |names: &[PartitionName]| {
         names
             .iter()
@@ -53,7 +53,7 @@ fn node(node: &NodeStatus, impact: &StopImpact) -> Value {
     })
 }
 
-fn partition(partition: &PartitionStatus) -> Value {
+fn partition_json(partition: &PartitionStatus) -> Value {
     json!({
         "topic": &*partition.name.0,
         "partition": partition.name.1,
@@ -61,11 +61,11 @@ fn partition(partition: &PartitionStatus) -> Value {
         "replicas": partition.replicas,
         "in_sync": partition.in_sync,
         "moving": partition.is_moving,
-        "stranded": partition.stranded.iter().map(stranded).collect::<Vec<_>>(),
+        "stranded": partition.stranded.iter().map(offline_replica_json).collect::<Vec<_>>(),
     })
 }
 
-fn stranded(replica: &OfflineReplica) -> Value {
+fn offline_replica_json(replica: &OfflineReplica) -> Value {
     json!({
         "node": consensus::node_of(replica.member),
         "end": replica.end,

@@ -19,24 +19,24 @@ use weir_network::connection::handover::{HandedOver, SharedMemory};
 use weir_network::connection::response_memory::{self, ResponseShare};
 use weir_network::quotas::ByteThrottle;
 
-/// Bytes of a body that are not counted.
-const SMALL: usize = 64 << 10;
-/// Of others so many are counted at least.
-const STEP: usize = 256 << 10;
-/// Of a body that is too large, so much is read before that is said, and for so long.
-const MAX_DISCARDED: usize = 64 << 20;
+/// Bodies up to this size are not charged to a memory budget.
+const MAX_UNCHARGED_BYTES: usize = 64 << 10;
+/// The smallest reservation for a larger request body, unless its declared size is smaller.
+const MIN_RESERVATION_BYTES: usize = 256 << 10;
+/// How much of an oversized body is drained before the error is sent.
+const MAX_DISCARD_BYTES: usize = 64 << 20;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
-/// An answer is handed over in pieces of so many bytes, so that what the client has not read stays counted.
-const PIECE: usize = 64 << 10;
+/// Responses are passed to hyper in chunks of this size, so that unread bytes stay charged.
+const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) struct ClientConnection {
     address: IpAddr,
     memory: SharedMemory,
     pub(crate) responses: response_memory::ResponseReservation,
     pub(crate) throttle: Arc<ByteThrottle>,
-    /// Becomes true when the connection is to close.
+    /// Set to true when the connection starts closing.
     pub(crate) closing: watch::Sender<bool>,
-    /// For each piece of a body; and for the whole body, plus a second for each 256 KiB that it may have.
+    /// Timeout for each chunk of a body. The whole body gets this plus one second per 256 KiB of its expected size.
     pub(crate) body_timeout: Duration,
 }
 
@@ -52,39 +52,42 @@ impl ClientConnection {
         }
     }
 
-    /// Waits until the connection is to close.
+    /// Waits until the connection starts closing.
     pub(crate) async fn closed(&self) {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 
-    /// Reads a request body of at most `most` bytes, which are charged until the returned reservation is dropped.
-    pub(crate) async fn body(
+    /// Reads a request body of at most `max_bytes`, which are charged until the returned reservation is dropped.
+    pub(crate) async fn read_body(
         &self,
         headers: &HeaderMap,
         mut body: Incoming,
-        most: usize,
+        max_bytes: usize,
     ) -> Result<(Bytes, Option<Arc<Held>>), ApiError> {
         // A client that waits for 100 Continue gets the error at once.
         let is_sent = !headers.contains_key(header::EXPECT);
         let too_large = || {
             ApiError::from(Error::TooLarge {
                 what: "the body (max.message.bytes of its topic)".to_owned(),
-                limit: most as u64,
+                limit: max_bytes as u64,
             })
         };
         let declared = body.size_hint();
-        if declared.lower() > most as u64 {
+        if declared.lower() > max_bytes as u64 {
             if is_sent {
                 discard(&mut body).await;
             }
             return Err(too_large());
         }
-        let expected = declared.upper().map_or(most, |upper| upper.min(most as u64) as usize);
+        let expected = declared
+            .upper()
+            .map_or(max_bytes, |upper| upper.min(max_bytes as u64) as usize);
         let seconds = expected / weir_network::connection::limits::SLOWEST_BYTES_PER_SECOND;
-        let mut end = Instant::now() + self.body_timeout + Duration::from_secs(seconds as u64);
+        let mut deadline = Instant::now() + self.body_timeout + Duration::from_secs(seconds as u64);
         let (mut read, mut held) = (BytesMut::new(), None);
         loop {
-            let frame = tokio::time::timeout_at(end.min(Instant::now() + self.body_timeout), next(&mut body)).await;
+            let frame =
+                tokio::time::timeout_at(deadline.min(Instant::now() + self.body_timeout), next_frame(&mut body)).await;
             let Some(frame) = frame
                 .map_err(|_| ApiError::new(408, "late", "timed out reading the request body: nothing was written"))?
             else {
@@ -94,22 +97,23 @@ impl ClientConnection {
             let Ok(data) = frame.map_err(broken)?.into_data() else {
                 continue;
             };
-            if read.len() + data.len() > most {
+            if read.len() + data.len() > max_bytes {
                 discard(&mut body).await;
                 return Err(too_large());
             }
             read.extend_from_slice(&data);
-            if read.len() > SMALL {
-                // In large steps, for each may have to be waited for, which is not the client's fault.
-                let waits = Instant::now();
-                let step = read.len().next_power_of_two().max(STEP);
-                self.hold(&mut held, step.min(expected.max(read.len()))).await;
-                end += waits.elapsed();
+            if read.len() > MAX_UNCHARGED_BYTES {
+                // Reserves in large steps, because each may block. Time spent blocked does not count against the
+                // client.
+                let wait_start = Instant::now();
+                let step = read.len().next_power_of_two().max(MIN_RESERVATION_BYTES);
+                self.reserve(&mut held, step.min(expected.max(read.len()))).await;
+                deadline += wait_start.elapsed();
             }
         }
     }
 
-    async fn hold(&self, held: &mut Option<Held>, bytes: usize) {
+    async fn reserve(&self, held: &mut Option<Held>, bytes: usize) {
         match held {
             Some(held) => held.grow(bytes).await,
             None => *held = Some(self.memory.requests.hold(self.address, bytes).await),
@@ -125,7 +129,7 @@ impl ClientConnection {
 
     /// A response body that is charged until the client has read it.
     pub(super) fn response_body(&self, bytes: Bytes) -> Body {
-        if bytes.len() <= SMALL {
+        if bytes.len() <= MAX_UNCHARGED_BYTES {
             return Body::from(bytes);
         }
         let _share = self.charge(bytes.len());
@@ -133,18 +137,18 @@ impl ClientConnection {
     }
 }
 
-async fn next(body: &mut Incoming) -> Option<hyper::Result<Frame<Bytes>>> {
+async fn next_frame(body: &mut Incoming) -> Option<hyper::Result<Frame<Bytes>>> {
     std::future::poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await
 }
 
-/// Reads on for a while without keeping anything: who is answered while he sends may never see the answer.
+/// Drains the body, within limits. A client that gets a response while it is still sending may never read it.
 async fn discard(body: &mut Incoming) {
-    let mut passed = 0;
+    let mut discarded = 0;
     let all = async {
-        while let Some(Ok(frame)) = next(body).await
-            && passed < MAX_DISCARDED
+        while let Some(Ok(frame)) = next_frame(body).await
+            && discarded < MAX_DISCARD_BYTES
         {
-            passed += frame.data_ref().map_or(0, Bytes::len);
+            discarded += frame.data_ref().map_or(0, Bytes::len);
         }
     };
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, all).await;
@@ -161,7 +165,7 @@ impl HttpBody for ChargedBody {
     type Error = std::convert::Infallible;
 
     fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let length = self.rest.len().min(PIECE);
+        let length = self.rest.len().min(CHUNK_BYTES);
         let piece = self.rest.split_to(length);
         Poll::Ready((!piece.is_empty()).then(|| Ok(Frame::data(piece))))
     }

@@ -8,48 +8,47 @@ use axum::response::Response;
 use parking_lot::Mutex;
 use weir_network::authentication::{Caller, Credential, IncomingConnection};
 
-/// So long a connection's requests with the same header are not checked again.
-const TRUSTED: Duration = Duration::from_secs(5);
+/// How long a connection's verified `Authorization` header is accepted without another check.
+const LOGIN_CACHE_TTL: Duration = Duration::from_secs(5);
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"weir\", charset=\"UTF-8\"");
 
-/// Finds out who sends the requests of one connection. Behind a proxy each may be another's.
+/// Authenticates the requests of one connection. Behind a proxy, each request may come from a different user.
 pub struct Login {
-    guest: IncomingConnection,
-    /// The last header that was right, whose it is, and when it was checked.
-    last: Mutex<Option<(Vec<u8>, Caller, Instant)>>,
+    connection: IncomingConnection,
+    /// The last valid header, its caller, and when it was verified.
+    cached: Mutex<Option<(Vec<u8>, Caller, Instant)>>,
 }
 
 impl Login {
-    /// What somebody is told who is not let in.
+    /// The error message for an unauthenticated request.
     pub const ASKED: &str = "this listener requires authentication: send a valid user and password (Authorization: Basic) or token (Bearer)";
 
-    /// Nobody is known yet.
-    pub fn new(guest: IncomingConnection) -> Self {
+    pub fn new(connection: IncomingConnection) -> Self {
         Login {
-            guest,
-            last: Mutex::default(),
+            connection,
+            cached: Mutex::default(),
         }
     }
 
-    /// Who has sent a request with these headers; `None` where that has to be shown, and is not.
+    /// Authenticates a request. Returns `None` if credentials are required and are missing or invalid.
     pub async fn visitor(&self, headers: &HeaderMap) -> Option<Caller> {
-        if let Some(visitor) = self.guest.as_it_comes() {
-            return Some(visitor);
+        if let Some(caller) = self.connection.as_it_comes() {
+            return Some(caller);
         }
-        let shown = headers.get(header::AUTHORIZATION)?.as_bytes();
-        if let Some((known, visitor, checked)) = &*self.last.lock()
-            && checked.elapsed() < TRUSTED
-            && visitor.holds()
-            && verify_slices_are_equal(known, shown).is_ok()
+        let presented = headers.get(header::AUTHORIZATION)?.as_bytes();
+        if let Some((known, caller, checked)) = &*self.cached.lock()
+            && checked.elapsed() < LOGIN_CACHE_TTL
+            && caller.holds()
+            && verify_slices_are_equal(known, presented).is_ok()
         {
-            return Some(visitor.clone());
+            return Some(caller.clone());
         }
-        let visitor = self.guest.log_in(Credential::of_header(shown)?).await?;
-        *self.last.lock() = Some((shown.to_vec(), visitor.clone(), Instant::now()));
-        Some(visitor)
+        let caller = self.connection.log_in(Credential::of_header(presented)?).await?;
+        *self.cached.lock() = Some((presented.to_vec(), caller.clone(), Instant::now()));
+        Some(caller)
     }
 
-    /// Says in a refusal how to log in.
+    /// Adds the `WWW-Authenticate` header to a 401 response.
     pub fn challenge(mut response: Response) -> Response {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, CHALLENGE);
         response

@@ -47,7 +47,7 @@ pub use weir_network::host_check::Guard;
 const LOG_TARGET: &str = "broker::doors::http";
 
 /// The maximum size of a request's head.
-const HEAD_BYTES: usize = 128 << 10;
+const MAX_HEAD_BYTES: usize = 128 << 10;
 /// More than the SQL engine accepts, so that its own error is reported.
 const MAX_SQL_BYTES: usize = 1 << 20;
 
@@ -73,22 +73,22 @@ struct Session {
 }
 
 impl Http {
-    /// Serves these tables. With `creates`, a write creates a missing topic. `admin` is the address of the admin listener, and
-    /// `cluster` has the nodes to forward to.
+    /// Creates the gateway. With `auto_create`, a write creates a missing topic. `admin` is the address of the admin
+    /// listener, and `cluster` has the nodes to forward to.
     #[expect(clippy::too_many_arguments, reason = "each is a part of the broker")]
     pub fn new(
         node: Arc<Node>,
         tables: Arc<Tables>,
         guard: Guard,
         authorizer: Arc<TableAuthorizer>,
-        creates: bool,
+        auto_create: bool,
         admin: SocketAddr,
         cluster: Option<Arc<Cluster>>,
         sql: Arc<Sql>,
     ) -> Self {
         // The service never connects to its own node.
         let peers = InternalClient::new(node.meta().node_id, cluster, drop);
-        let service = Arc::new(TableService::new(tables, authorizer, creates, peers.clone()));
+        let service = Arc::new(TableService::new(tables, authorizer, auto_create, peers.clone()));
         let gateway = Arc::new(Gateway {
             service,
             peers,
@@ -100,8 +100,8 @@ impl Http {
     }
 
     /// Enables watch groups, whose positions the group coordinators store.
-    pub fn remembering(self, inside: Arc<InternalClient>) -> Self {
-        let _ = self.gateway.service.groups.inside.set(inside);
+    pub fn remembering(self, client: Arc<InternalClient>) -> Self {
+        let _ = self.gateway.service.groups.client.set(client);
         self
     }
 
@@ -123,8 +123,8 @@ impl ProtocolHandler for Http {
             };
             let service = service_fn(|request| async { Ok::<_, Infallible>(session.respond(request).await) });
             let mut builder = http1::Builder::new();
-            builder.timer(TokioTimer::new()).max_buf_size(HEAD_BYTES);
-            // It runs from the end of one request to that of the next one's head.
+            builder.timer(TokioTimer::new()).max_buf_size(MAX_HEAD_BYTES);
+            // This timer runs from the end of one request until the next request's head is complete.
             builder.header_read_timeout(stream.limits.idle_timeout);
             let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
             let ended = std::future::poll_fn(|cx| {
@@ -180,9 +180,9 @@ impl Session {
     }
 
     async fn dispatch(&self, head: &Parts, body: Incoming, caller: Caller) -> Result<Response> {
-        const ONLY_NEWEST: &str = "is not supported by SQL or transactions: query /kv/TABLE";
+        const LATEST_ONLY_MESSAGE: &str = "is not supported by SQL or transactions: query /kv/TABLE";
         let (service, client) = (&*self.gateway.service, &self.client);
-        let path = Path::read(head.uri.path())?;
+        let path = Path::parse(head.uri.path())?;
         let max_bytes = match (&path, &head.method) {
             (Path::Sql, &Method::POST) => Some(MAX_SQL_BYTES),
             (Path::Tables | Path::Table(_), &Method::POST) => Some(MAX_BODY_BYTES),
@@ -190,7 +190,7 @@ impl Session {
             _ => None,
         };
         let (body, reservation) = match max_bytes {
-            Some(max_bytes) => client.body(&head.headers, body, max_bytes).await?,
+            Some(max_bytes) => client.read_body(&head.headers, body, max_bytes).await?,
             None => (Bytes::new(), None),
         };
         let reservation = reservation.as_ref();
@@ -200,17 +200,17 @@ impl Session {
             }
             (Path::Table(table), &Method::GET | &Method::HEAD) => request::search_or_watch(table, head)?,
             (Path::Table(table), &Method::POST) => {
-                request::reject_reading(head, "belongs in the body of a POST, next to get or find")?;
+                request::reject_read_options(head, "belongs in the body of a POST, next to get or find")?;
                 let body = body.clone();
                 offload_request(body.len(), reservation, move || Request::from_table_json(table, &body)).await??
             }
             (Path::Tables, &Method::POST) => {
-                request::reject_reading(head, ONLY_NEWEST)?;
+                request::reject_read_options(head, LATEST_ONLY_MESSAGE)?;
                 let body = body.clone();
                 offload_request(body.len(), reservation, move || Request::from_commit_json(&body)).await??
             }
             (Path::Sql, &Method::POST) => {
-                request::reject_reading(head, ONLY_NEWEST)?;
+                request::reject_read_options(head, LATEST_ONLY_MESSAGE)?;
                 let query = str::from_utf8(&body).map_err(|_| Error::invalid("the query is not valid UTF-8"))?;
                 wait_for_memory(&client.responses).await?;
                 // If the client disconnects, this future is dropped, which cancels the query.
@@ -227,11 +227,11 @@ impl Session {
                     format!("{}\n", status_json(&service.authorizer.node)).into(),
                 ));
             }
-            (path @ (Path::Remote | Path::RemoteOfNode), &Method::GET | &Method::HEAD) => {
+            (path @ (Path::Remote | Path::NodeRemote), &Method::GET | &Method::HEAD) => {
                 service.authorize_cluster(&caller)?;
                 let report = match path {
-                    Path::Remote => remote_report::of_cluster(&service.authorizer.node, &self.gateway.peers).await,
-                    _ => remote_report::of_node(&service.authorizer.node),
+                    Path::Remote => remote_report::for_cluster(&service.authorizer.node, &self.gateway.peers).await,
+                    _ => remote_report::for_node(&service.authorizer.node),
                 };
                 let json = serde_json::to_vec(&report).expect("its keys are strings and numbers");
                 return Ok(response::json(client.response_body(json.into())));
@@ -246,7 +246,7 @@ impl Session {
             (Path::Row(..), _) => return Ok(response::wrong_method("GET, HEAD, PUT, PATCH, DELETE")),
             (Path::Table(_), _) => return Ok(response::wrong_method("GET, HEAD, POST")),
             (Path::Sql, _) => return Ok(response::wrong_method("POST")),
-            (Path::Cluster | Path::Remote | Path::RemoteOfNode | Path::Views(_), _) => {
+            (Path::Cluster | Path::Remote | Path::NodeRemote | Path::Views(_), _) => {
                 return Ok(response::wrong_method("GET"));
             }
             (Path::Tables, _) => {
@@ -269,7 +269,7 @@ impl Session {
                 .and_then(|given| given.id())
                 .map(|id| HeaderValue::try_from(id.to_string()))
         {
-            // The client sends it back as `given`, so that its indexes are added only once.
+            // The client echoes this topic id in the `given` field, so that its declared indexes are added only once.
             response.headers_mut().insert("weir-topic", id);
         }
         Ok(response)

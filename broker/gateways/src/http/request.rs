@@ -7,7 +7,7 @@ use model::{Error, Precondition, Reading, Result, Revision, Values};
 use percent_encoding::percent_decode_str;
 use table_api::{Change, Operation, Params, Request, RowChange, Search, Table, Watch, text};
 
-/// What a path names.
+/// The resource that a URL path refers to.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Path {
     /// `/kv`.
@@ -21,7 +21,7 @@ pub(super) enum Path {
     /// `/cluster/remote`.
     Remote,
     /// `/cluster/remote/node`.
-    RemoteOfNode,
+    NodeRemote,
     /// `/sql`.
     Sql,
     /// `/views`, or `/views/VIEW`.
@@ -30,11 +30,11 @@ pub(super) enum Path {
 }
 
 impl Path {
-    pub(super) fn read(path: &str) -> Result<Self> {
+    pub(super) fn parse(path: &str) -> Result<Self> {
         match path {
             "/cluster" => return Ok(Path::Cluster),
             "/cluster/remote" => return Ok(Path::Remote),
-            crate::remote_report::NODE_PATH => return Ok(Path::RemoteOfNode),
+            crate::remote_report::NODE_PATH => return Ok(Path::NodeRemote),
             "/sql" => return Ok(Path::Sql),
             "/views" => return Ok(Path::Views(None)),
             _ => {}
@@ -66,9 +66,9 @@ impl Path {
 
 /// Decodes `GET /kv/TABLE`: a query or a watch.
 pub(super) fn search_or_watch(name: String, head: &Parts) -> Result<Request> {
-    let (mut table, mut params) = (Table::named(name), query(head.uri.query())?);
+    let (mut table, mut params) = (Table::named(name), parse_query(head.uri.query())?);
     if params.iter().any(|(name, _)| name == "watch") {
-        // A browser sends it when it reconnects.
+        // Browsers send `Last-Event-ID` when they reconnect.
         params.extend(
             head.headers
                 .get("last-event-id")
@@ -76,7 +76,7 @@ pub(super) fn search_or_watch(name: String, head: &Parts) -> Result<Request> {
         );
         return Ok(Request::Table(table, Operation::Watch(Box::new(Watch::parse(params)?))));
     }
-    table.reading = take_reading(&mut params)?;
+    table.reading = take_read_options(&mut params)?;
     let prefix = params
         .extract_if(.., |(name, _)| name == "prefix")
         .last()
@@ -88,13 +88,13 @@ pub(super) fn search_or_watch(name: String, head: &Parts) -> Result<Request> {
 
 /// Decodes a GET, HEAD, PUT, PATCH or DELETE of `/kv/TABLE/KEY`.
 pub(super) fn row(name: String, key: Bytes, head: &Parts, body: &Bytes) -> Result<Request> {
-    let (mut table, mut params) = (Table::named(name), query(head.uri.query())?);
+    let (mut table, mut params) = (Table::named(name), parse_query(head.uri.query())?);
     let change = match head.method {
         Method::PUT => Change::Put(Some(body.clone())),
         Method::PATCH => Change::Merge(body.clone()),
         Method::DELETE => Change::Put(None),
         _ => {
-            table.reading = take_reading(&mut params)?;
+            table.reading = take_read_options(&mut params)?;
             reject_unknown(&params, "reading a row accepts follower and as_of")?;
             return Ok(Request::Table(table, Operation::GetRow(key)));
         }
@@ -125,9 +125,10 @@ pub(super) fn row(name: String, key: Bytes, head: &Parts, body: &Bytes) -> Resul
     ))
 }
 
-/// Rejects `follower` and `as_of` in the URL of a POST, so that a client that asks for the past is never given the present.
-pub(super) fn reject_reading(head: &Parts, reason: &str) -> Result<()> {
-    let params = query(head.uri.query()).unwrap_or_default();
+/// Rejects `follower` and `as_of` in the URL of a POST, so that a point-in-time read never silently returns current
+/// data.
+pub(super) fn reject_read_options(head: &Parts, reason: &str) -> Result<()> {
+    let params = parse_query(head.uri.query()).unwrap_or_default();
     match params.iter().find(|(name, _)| name == "follower" || name == "as_of") {
         Some((name, _)) => Err(Error::invalid(format!("'{name}' {reason}"))),
         None => Ok(()),
@@ -142,7 +143,7 @@ fn reject_unknown(params: &Params, accepted: &str) -> Result<()> {
 }
 
 /// Removes `follower` and `as_of` from the parameters.
-fn take_reading(params: &mut Params) -> Result<Reading> {
+fn take_read_options(params: &mut Params) -> Result<Reading> {
     // The table service reads these from the URL.
     params.retain(|(name, _)| !crate::service::VIEW_PARAMS.contains(&name.as_str()));
     let (mut follower, mut as_of) = (false, None);
@@ -158,18 +159,18 @@ fn take_reading(params: &mut Params) -> Result<Reading> {
     table_api::reading(follower, as_of.as_deref())
 }
 
-fn query(query: Option<&str>) -> Result<Params> {
+fn parse_query(query: Option<&str>) -> Result<Params> {
     let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).collect::<Vec<_>>();
-    let words = query.unwrap_or_default().split('&').filter(|word| !word.is_empty());
-    words
-        .map(|word| {
-            let (name, value) = word.split_once('=').unwrap_or((word, ""));
+    let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    pairs
+        .map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             Ok((text(decode(name))?, decode(value)))
         })
         .collect()
 }
 
-/// What `If-Match` and `If-None-Match` ask of a row that is to be written.
+/// Converts `If-Match` and `If-None-Match` into a write precondition.
 fn precondition(headers: &HeaderMap) -> Result<Precondition> {
     match (headers.get(header::IF_MATCH), headers.get(header::IF_NONE_MATCH)) {
         (None, None) => Ok(Precondition::None),
@@ -183,8 +184,8 @@ fn precondition(headers: &HeaderMap) -> Result<Precondition> {
     }
 }
 
-/// Whether a header, if there is one, names the row of this tag: it can have several tags, weak ones, or `*` for any.
-pub(super) fn names(headers: &HeaderMap, header: HeaderName, tag: &HeaderValue) -> Option<bool> {
+/// Whether `header` matches `tag`, or `None` if it is absent. Accepts tag lists, weak tags and `*`.
+pub(super) fn matches_etag(headers: &HeaderMap, header: HeaderName, tag: &HeaderValue) -> Option<bool> {
     let mut lists = headers.get_all(header).iter().peekable();
     lists.peek()?;
     let strong = |tag: &str| tag.trim().trim_start_matches("W/").to_owned();
@@ -209,11 +210,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_names_a_table_or_a_row() {
+    fn parses_table_and_row_paths() {
         let row = |topic: &str, key: &[u8]| Ok(Path::Row(topic.into(), key.to_vec()));
-        assert_eq!(Path::read("/kv/users/ana"), row("users", b"ana"));
+        assert_eq!(Path::parse("/kv/users/ana"), row("users", b"ana"));
         assert_eq!(
-            Path::read("/kv/lines/7/a%2Fb/%C3%A9%ff"),
+            Path::parse("/kv/lines/7/a%2Fb/%C3%A9%ff"),
             row(
                 "lines",
                 "7/a/b/é"
@@ -225,45 +226,45 @@ mod tests {
                     .as_slice()
             )
         );
-        assert_eq!(Path::read("/kv/users/a+b"), row("users", b"a+b"));
-        assert_eq!(Path::read("/kv/users/"), Ok(Path::Table("users".into())));
+        assert_eq!(Path::parse("/kv/users/a+b"), row("users", b"a+b"));
+        assert_eq!(Path::parse("/kv/users/"), Ok(Path::Table("users".into())));
         assert_eq!(
-            (Path::read("/kv"), Path::read("/kv/")),
+            (Path::parse("/kv"), Path::parse("/kv/")),
             (Ok(Path::Tables), Ok(Path::Tables))
         );
         for path in ["/", "/metrics", "/kvs/users", "*"] {
-            assert_eq!(Path::read(path), Ok(Path::Unknown), "{path}");
+            assert_eq!(Path::parse(path), Ok(Path::Unknown), "{path}");
         }
-        assert!(Path::read("/kv/%ff").is_err());
+        assert!(Path::parse("/kv/%ff").is_err());
     }
 
     #[test]
-    fn words_are_decoded() {
-        let words = query(Some("where=city+%3D+'Oslo'&scan&&prefix=%ff")).unwrap();
+    fn decodes_query_parameters() {
+        let words = parse_query(Some("where=city+%3D+'Oslo'&scan&&prefix=%ff")).unwrap();
         let words: Vec<_> = words.iter().map(|(name, value)| (name.as_str(), &value[..])).collect();
         assert_eq!(
             words,
             [("where", &b"city = 'Oslo'"[..]), ("scan", b""), ("prefix", b"\xff")]
         );
-        assert!(query(Some("%ff=1")).is_err() && text(vec![0xFF]).is_err());
+        assert!(parse_query(Some("%ff=1")).is_err() && text(vec![0xFF]).is_err());
     }
 
     #[test]
-    fn tags_are_found_in_lists() {
+    fn matches_etag_lists_weak_tags_and_wildcard() {
         let tag = HeaderValue::from_static("\"0:41\"");
         let names = |value: &'static str| {
             let headers = HeaderMap::from_iter([(header::IF_NONE_MATCH, HeaderValue::from_static(value))]);
-            super::names(&headers, header::IF_NONE_MATCH, &tag)
+            super::matches_etag(&headers, header::IF_NONE_MATCH, &tag)
         };
         for value in ["\"0:41\"", "W/\"0:41\"", "\"0:1\", \"0:41\"", "*"] {
             assert_eq!(names(value), Some(true), "{value}");
         }
         assert_eq!(names("\"0:4\""), Some(false));
-        assert_eq!(super::names(&HeaderMap::new(), header::IF_MATCH, &tag), None);
+        assert_eq!(super::matches_etag(&HeaderMap::new(), header::IF_MATCH, &tag), None);
     }
 
     #[test]
-    fn conditions_are_read_from_headers() {
+    fn parses_preconditions_from_headers() {
         let read = |name: header::HeaderName, value: &'static str| {
             precondition(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))])).ok()
         };

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::{ClientConnection, request};
 use crate::service::{Outcome, REQUEST_TIMEOUT, ReplyStream, Result, offload};
 
-/// `headers` are those of the request.
+/// Encodes `outcome` as a response. `headers` are the request's headers.
 pub(super) async fn encode(outcome: Outcome, headers: &HeaderMap, client: &Arc<ClientConnection>) -> Result<Response> {
     Ok(match outcome {
         Outcome::Relayed(response) => response,
@@ -61,12 +61,12 @@ pub(super) fn json(body: Body) -> Response {
 /// A row's value as it is stored, subject to `If-Match` and `If-None-Match`.
 fn value(row: KvRow, values: Values, headers: &HeaderMap, client: &ClientConnection) -> Result<Response> {
     let tag = etag(row.revision);
-    if request::names(headers, header::IF_MATCH, &tag) == Some(false) {
+    if request::matches_etag(headers, header::IF_MATCH, &tag) == Some(false) {
         return Err(Precondition::At(row.revision)
             .refusal(&row.key, Some(row.revision))
             .into());
     }
-    let mut response = if request::names(headers, header::IF_NONE_MATCH, &tag) == Some(true) {
+    let mut response = if request::matches_etag(headers, header::IF_NONE_MATCH, &tag) == Some(true) {
         empty(StatusCode::NOT_MODIFIED)
     } else {
         let content_type = match values {
@@ -85,7 +85,7 @@ fn value(row: KvRow, values: Values, headers: &HeaderMap, client: &ClientConnect
     Ok(response)
 }
 
-/// A task feeds the body, so that it can give up and free the stream while the client reads nothing.
+/// A separate task feeds the body, so that it can time out and free the stream if the client stops reading.
 fn streamed(mut stream: Box<ReplyStream>, client: Arc<ClientConnection>) -> Response {
     let (is_watch, (sender, chunks)) = (stream.is_watch(), mpsc::channel(1));
     let task = tokio::spawn(async move {

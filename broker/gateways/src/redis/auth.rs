@@ -15,53 +15,56 @@ use super::rows::Halt;
 use super::runner::Runner;
 use super::server_commands;
 use crate::TableAuthorizer;
-use crate::authorizer::{Denied, Permission, TO_CHANGE, TO_PUT};
+use crate::authorizer::{BLIND_WRITE, Denied, Permission, READ_WRITE};
 
-/// So many commands are looked at before they are done.
-const MAX_AHEAD: usize = 1_000;
+/// Maximum pipelined commands authorized ahead of execution.
+const MAX_LOOKAHEAD: usize = 1_000;
 const NO_AUTH: &str = "NOAUTH Authentication required.";
-const WRONG: &str = "WRONGPASS invalid username-password pair or user is disabled.";
-/// Whom clients name that were given only a password.
+const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+/// The user name that clients send if they are configured with only a password.
 const DEFAULT_USER: &[u8] = b"default";
 
 /// Authenticates one connection and authorizes its commands before the runner executes them.
 pub(super) struct AccessControl {
-    guest: IncomingConnection,
+    connection: IncomingConnection,
     authorizer: Arc<TableAuthorizer>,
-    visitor: Option<Caller>,
+    caller: Option<Caller>,
 }
 
 impl AccessControl {
-    /// `None` where everybody may do everything.
-    pub(super) fn new(guest: &IncomingConnection, authorizer: &Arc<TableAuthorizer>) -> Option<Self> {
-        let visitor = guest.as_it_comes();
-        visitor
+    /// Returns `None` if the connection needs neither authentication nor ACL checks.
+    pub(super) fn new(connection: &IncomingConnection, authorizer: &Arc<TableAuthorizer>) -> Option<Self> {
+        let caller = connection.as_it_comes();
+        caller
             .as_ref()
-            .is_none_or(|visitor| authorizer.restricts(visitor))
+            .is_none_or(|caller| authorizer.acls_apply_to(caller))
             .then(|| AccessControl {
-                guest: guest.clone(),
+                connection: connection.clone(),
                 authorizer: authorizer.clone(),
-                visitor,
+                caller,
             })
     }
 
-    /// Who is let in.
-    pub(super) fn visitor(&self) -> Option<&Caller> {
-        self.visitor.as_ref()
+    /// The authenticated caller, if any.
+    pub(super) fn caller(&self) -> Option<&Caller> {
+        self.caller.as_ref()
     }
 
-    /// Whether the messages of a table's channels may still be sent.
-    pub(super) fn lets_hear(&self, table: &str) -> bool {
-        let visitor = self.visitor.as_ref().filter(|visitor| visitor.holds());
-        visitor.is_some_and(|visitor| self.authorizer.of_table(visitor, Permission::Read, table, true).is_ok())
+    /// Whether the caller may still receive Pub/Sub messages from `table`.
+    pub(super) fn may_receive_messages(&self, table: &str) -> bool {
+        let caller = self.caller.as_ref().filter(|caller| caller.holds());
+        caller.is_some_and(|caller| {
+            self.authorizer
+                .check_table(caller, Permission::Read, table, true)
+                .is_ok()
+        })
     }
 
-    /// Whether somebody is let in.
-    pub(super) fn is_open(&self) -> bool {
-        self.visitor.is_some()
+    pub(super) fn is_authenticated(&self) -> bool {
+        self.caller.is_some()
     }
 
-    /// Answers some commands from `first` on, or has them answered. Tells which one is next.
+    /// Authorizes and runs one or more commands, starting at `first`. Returns the index of the next command.
     pub(super) async fn run(
         &mut self,
         runner: &mut Runner,
@@ -69,66 +72,68 @@ impl AccessControl {
         first: usize,
         out: &mut Replies,
     ) -> usize {
-        let passed = match self.log_in(runner, commands.get(first), out).await {
+        let authorized = match self.log_in(runner, commands.get(first), out).await {
             Ok(true) => return first + 1,
-            Ok(false) => self.allowed(runner, commands, first),
+            Ok(false) => self.authorize(runner, commands, first),
             Err(halt) => Err(halt),
         };
-        match passed {
+        match authorized {
             Ok(count) => {
-                commands.hide_from(Some(first + count));
+                commands.set_limit(Some(first + count));
                 let next = runner.run(commands, first, out).await;
-                commands.hide_from(None);
+                commands.set_limit(None);
                 next
             }
             Err(halt) => {
                 runner.session.watched.is_incomplete |= commands.get(first)[0].eq_ignore_ascii_case(b"watch");
-                // A blocked command that was served while it was still allowed must not lose its element.
+                // If a blocked command was served before its permission was revoked, the popped element must still be
+                // delivered.
                 if !runner.stop_waiting(out).await {
-                    runner.refuse_command(halt, out);
+                    runner.reject_command(halt, out);
                 }
                 first + 1
             }
         }
     }
 
-    /// Answers `AUTH`, and `HELLO` with it; whether it was that.
-    async fn log_in(&mut self, runner: &mut Runner, words: &[Bytes], out: &mut Replies) -> Result<bool, Halt> {
-        let Some(Login { credential, hello }) = Login::of(words).filter(|_| self.guest.asks_for_login()) else {
+    /// Handles `AUTH` and `HELLO ... AUTH`. Returns false for any other command.
+    async fn log_in(&mut self, runner: &mut Runner, args: &[Bytes], out: &mut Replies) -> Result<bool, Halt> {
+        let Some(Login { credential, hello }) = Login::parse(args).filter(|_| self.connection.asks_for_login()) else {
             return Ok(false);
         };
         if runner.session.queue.is_some() {
             return Err("ERR Command not allowed inside a transaction".into());
         }
-        self.visitor = Some(self.guest.log_in(credential).await.ok_or(WRONG)?);
-        runner.visitor.clone_from(&self.visitor);
+        self.caller = Some(self.connection.log_in(credential).await.ok_or(WRONG_PASSWORD)?);
+        runner.caller.clone_from(&self.caller);
         match hello {
-            Some(words) => runner.run_server_command(server_commands::hello, &words, out),
+            Some(args) => runner.run_server_command(server_commands::hello, &args, out),
             None => out.ok(),
         }
         Ok(true)
     }
 
-    /// How many commands from `first` on are allowed and can be done together; or why that one is not.
-    fn allowed(&mut self, runner: &mut Runner, commands: &Commands, first: usize) -> Result<usize, Halt> {
-        let words = commands.get(first);
-        let Some(visitor) = self.visitor.as_ref().filter(|visitor| visitor.holds()) else {
-            return if words[0].eq_ignore_ascii_case(b"quit") {
+    /// Returns how many commands, starting at `first`, are authorized and can run together. Fails if the first is
+    /// denied.
+    fn authorize(&mut self, runner: &mut Runner, commands: &Commands, first: usize) -> Result<usize, Halt> {
+        let args = commands.get(first);
+        let Some(caller) = self.caller.as_ref().filter(|caller| caller.holds()) else {
+            return if args[0].eq_ignore_ascii_case(b"quit") {
                 Ok(1)
             } else {
                 Err(NO_AUTH.into())
             };
         };
-        if self.authorizer.are_stale_for(visitor) {
+        if self.authorizer.is_stale_for(caller) {
             return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
         }
         let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
-        let (command, topic) = (Command::of(words)?, runner.session.topic.name());
+        let (command, topic) = (Command::of(args)?, runner.session.topic.name());
         let mut granted = Vec::new();
-        let mut grant = |needs: &[Permission], audits: bool| -> Result<(), Denied> {
+        let mut grant = |needs: &[Permission], audit: bool| -> Result<(), Denied> {
             for need in needs {
                 if !granted.contains(need) {
-                    self.authorizer.of_table(visitor, *need, topic, audits)?;
+                    self.authorizer.check_table(caller, *need, topic, audit)?;
                     granted.push(*need);
                 }
             }
@@ -136,83 +141,83 @@ impl AccessControl {
         };
         match command.does {
             Handler::Flow(SessionCommand::Select) => {
-                let selected = runner.inner.topic(&String::from_utf8_lossy(&words[1]));
+                let selected = runner.inner.topic(&String::from_utf8_lossy(&args[1]));
                 self.authorizer
-                    .of_table(visitor, Permission::Describe, selected.name(), true)
+                    .check_table(caller, Permission::Describe, selected.name(), true)
                     .map_err(no_perm)?;
                 return Ok(1);
             }
             Handler::Flow(SessionCommand::Reset) => {
-                self.visitor = self.guest.as_it_comes();
+                self.caller = self.connection.as_it_comes();
                 return Ok(1);
             }
-            // Rules may have changed since its commands came.
+            // ACLs may have changed since the commands were queued.
             Handler::Flow(SessionCommand::Exec) => {
-                let queue = runner.session.queue.iter().filter(|queue| !queue.is_spoilt);
+                let queue = runner.session.queue.iter().filter(|queue| !queue.is_aborted);
                 let mut queued = queue.flat_map(|queue| &queue.commands);
-                if queued.any(|(command, words)| grant(needs(command, words), true).is_err()) {
-                    runner.spoil();
+                if queued.any(|(command, args)| grant(permissions(command, args), true).is_err()) {
+                    runner.abort_multi();
                 }
                 return Ok(1);
             }
-            _ => grant(needs(command, words), true).map_err(no_perm)?,
+            _ => grant(permissions(command, args), true).map_err(no_perm)?,
         }
-        let mut goes_along = |words: &[Bytes]| {
-            Command::of(words).is_ok_and(|command| {
+        let mut can_join = |args: &[Bytes]| {
+            Command::of(args).is_ok_and(|command| {
                 !matches!(command.name, "select" | "reset" | "exec" | "hello" | "auth")
-                    && grant(needs(command, words), false).is_ok()
+                    && grant(permissions(command, args), false).is_ok()
             })
         };
-        let behind = first + 1..commands.len().min(first + MAX_AHEAD);
-        Ok(1 + behind.take_while(|place| goes_along(commands.get(*place))).count())
+        let following = first + 1..commands.len().min(first + MAX_LOOKAHEAD);
+        Ok(1 + following.take_while(|index| can_join(commands.get(*index))).count())
     }
 }
 
-/// What a command needs of the selected table.
-fn needs(command: &Command, words: &[Bytes]) -> &'static [Permission] {
-    let asks = |word: &Bytes| {
+/// The permissions that a command requires on the selected table.
+fn permissions(command: &Command, args: &[Bytes]) -> &'static [Permission] {
+    let reads_row = |arg: &Bytes| {
         [&b"nx"[..], b"xx", b"get"]
             .iter()
-            .any(|option| word.eq_ignore_ascii_case(option))
+            .any(|option| arg.eq_ignore_ascii_case(option))
     };
     match (command.does, command.name) {
-        (Handler::Rows(_), "set") if !words[3..].iter().any(asks) => TO_PUT,
-        (Handler::Rows(_), "setex" | "psetex" | "mset" | "del" | "unlink") => TO_PUT,
+        (Handler::Rows(_), "set") if !args[3..].iter().any(reads_row) => BLIND_WRITE,
+        (Handler::Rows(_), "setex" | "psetex" | "mset" | "del" | "unlink") => BLIND_WRITE,
         (_, "flushdb") => &[Permission::Delete],
-        // It checks each of its tables.
+        // FLUSHALL authorizes each table itself.
         (_, "flushall") => &[],
         (_, "publish") => &[Permission::Write],
-        // All tables share the scripts that are known.
-        (_, "script") if words[1].eq_ignore_ascii_case(b"flush") => &[Permission::Read, Permission::Write],
+        // All tables share the script cache.
+        (_, "script") if args[1].eq_ignore_ascii_case(b"flush") => &[Permission::Read, Permission::Write],
         (_, "script") | (Handler::Flow(SessionCommand::Subscribe(_)), _) => &[Permission::Read],
-        (Handler::Rows(_), _) if !command.flags.contains(&"readonly") => TO_CHANGE,
+        (Handler::Rows(_), _) if !command.flags.contains(&"readonly") => READ_WRITE,
         (Handler::Rows(_) | Handler::Whole(_) | Handler::Flow(SessionCommand::Watch), _) => &[Permission::Read],
         (Handler::Talk(_) | Handler::Flow(_), _) => &[],
     }
 }
 
-/// A command that logs in.
+/// A parsed `AUTH` or `HELLO ... AUTH` command.
 struct Login {
     credential: Credential,
-    /// The words of a `HELLO`, without those of the login.
+    /// The arguments of `HELLO`, without the `AUTH` option.
     hello: Option<Vec<Bytes>>,
 }
 
 impl Login {
-    fn of(words: &[Bytes]) -> Option<Self> {
-        let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-        let (user, secret, hello): (&[u8], _, _) = match words {
+    fn parse(args: &[Bytes]) -> Option<Self> {
+        let is = |arg: &Bytes, name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
+        let (user, secret, hello): (&[u8], _, _) = match args {
             [name, secret] if is(name, "auth") => (DEFAULT_USER, secret, None),
             [name, user, secret] if is(name, "auth") => (user, secret, None),
             [name, ..] if is(name, "hello") => {
-                // The only other option has one word behind it.
-                let at = (2..words.len()).step_by(2).find(|at| is(&words[*at], "auth"))?;
-                let ([_, user, secret], behind) = words[at..].split_first_chunk()?;
-                (user, secret, Some([&words[..at], behind].concat()))
+                // The only other option, SETNAME, takes one argument.
+                let at = (2..args.len()).step_by(2).find(|at| is(&args[*at], "auth"))?;
+                let ([_, user, secret], rest) = args[at..].split_first_chunk()?;
+                (user, secret, Some([&args[..at], rest].concat()))
             }
             _ => return None,
         };
-        let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
+        let text = |arg: &[u8]| String::from_utf8_lossy(arg).into_owned();
         // A JSON Web Token has three parts, and the first begins with `{"`.
         let is_token =
             user == DEFAULT_USER && secret.starts_with(b"ey") && secret.split(|byte| *byte == b'.').count() == 3;

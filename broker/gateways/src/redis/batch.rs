@@ -19,7 +19,8 @@ use super::priority::STARVED_AFTER;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
 use super::runner::{
-    BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time, resolve,
+    BatchInput, COMMAND_TIMEOUT, MAX_BATCH_BYTES, PendingReplies, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, in_doubt,
+    resolve_claims, with_timeout,
 };
 use super::script_pool::needs_pool;
 use super::server_commands::{Client, ServerContext};
@@ -28,9 +29,9 @@ use super::watched::WatchedKeys;
 use super::{Inner, keyspace, staged, sweep};
 use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission};
 
-/// So many keys are read in at once that are not in memory, by so many threads.
-const READ_IN: usize = 256;
-const READERS: usize = 8;
+/// Maximum uncached keys loaded at a time.
+const MAX_PREFETCH_KEYS: usize = 256;
+const PREFETCH_THREADS: usize = 8;
 
 const LOADING: &str = "LOADING the table is still being loaded from its log; retry shortly";
 
@@ -38,137 +39,140 @@ const LOADING: &str = "LOADING the table is still being loaded from its log; ret
 type BatchOutcome = (usize, Option<BatchPause>, Effects);
 
 impl Runner {
-    /// Does what can be done together, of so many commands; how many that were. None: another node is to be asked.
-    pub(super) async fn run_batch(&mut self, asked: &BatchInput<'_>, at_most: usize, out: &mut Replies) -> usize {
-        self.run_batch_for(None, asked, at_most, out).await
+    /// Runs up to `at_most` commands as one batch and returns how many ran. Returns 0 if they must be forwarded to
+    /// another node.
+    pub(super) async fn run_batch(&mut self, input: &BatchInput<'_>, at_most: usize, out: &mut Replies) -> usize {
+        self.run_batch_for(None, input, at_most, out).await
     }
 
-    /// The same, after serving the keys that `waiter` is blocked on.
+    /// Like [`Self::run_batch`], but first serves the keys that `waiter` is blocked on.
     pub(super) async fn run_batch_for(
         &mut self,
         waiter: Option<&Waiter>,
-        asked: &BatchInput<'_>,
+        input: &BatchInput<'_>,
         at_most: usize,
         out: &mut Replies,
     ) -> usize {
-        let (begin, mut begun) = (out.len(), None);
+        let (begin, mut started) = (out.len(), None);
         let (mut may_wait, mut is_wide) = (false, false);
-        let mut most = if self.unbatched > 0 { 1 } else { at_most };
+        let mut limit = if self.unbatched > 0 { 1 } else { at_most };
         let mut priority = None;
-        let (done, refusal) = loop {
+        let (done, failure) = loop {
             if priority.is_none() && self.inner.priorities.is_any_held() {
-                Box::pin(self.inner.priorities.give_way(self.session.topic.name())).await;
+                Box::pin(self.inner.priorities.wait_for_holders(self.session.topic.name())).await;
             }
             out.truncate(begin);
-            let sees_all = !self.settling.is_empty();
+            let read_uncommitted = !self.uncommitted.is_empty();
             let (topic, is_clustered) = (&self.session.topic, self.forwarder.is_some());
             let beginning = async {
                 let led = match is_clustered {
                     true => Some(topic.led_now().await?),
                     false => None,
                 };
-                Ok((led, topic.turn(sees_all, may_wait).await?))
+                Ok((led, topic.turn(read_uncommitted, may_wait).await?))
             };
             let beginning = self.timer.limit(pin!(beginning)).await;
-            let (led, turn) = match beginning {
-                Ok((led, turn)) if is_wide => (led, turn.wide()),
-                Ok(begun) => begun,
+            let (led, batch) = match beginning {
+                Ok((led, batch)) if is_wide => (led, batch.wide()),
+                Ok(started) => started,
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
                 Err(error) => break (1, Some(told(&error))),
             };
             let serving = waiter.map_or_else(|| Serving::new(&self.inner.waiters), Serving::for_waiter);
-            let (mut turn, mut serving, (done, pause, mut effects)) = self.fill(turn, serving, asked, most, out).await;
-            self.saw_all |= sees_all && done > 0;
-            if let Some(led) = led.filter(|_| done > 0 && turn.has_told()) {
-                self.led.get_or_insert_default().add(led);
+            let (mut batch, mut serving, (done, pause, mut effects)) =
+                self.execute(batch, serving, input, limit, out).await;
+            self.read_uncommitted |= read_uncommitted && done > 0;
+            if let Some(led) = led.filter(|_| done > 0 && batch.has_told()) {
+                self.leadership.get_or_insert_default().add(led);
             }
             if done == 0 {
-                let refusal = match pause {
-                    Some(BatchPause::Cold) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => {
-                        let (keys, commands) = keys_of(asked, turn.is_of_bytes(), turn.is_in_one_piece());
-                        let read = read_in(&self.session.topic, keys).await;
+                let failure = match pause {
+                    Some(BatchPause::Cold) if started.get_or_insert_with(Instant::now).elapsed() < COMMAND_TIMEOUT => {
+                        let (keys, commands) = keys_to_prefetch(input, batch.is_of_bytes(), batch.is_in_one_piece());
+                        let read = prefetch(&self.session.topic, keys).await;
                         if let Err(error) = read
                             && may_wait
                         {
                             break (1, Some(told(&error)));
                         }
-                        (may_wait, most) = (true, most.min(commands));
+                        (may_wait, limit) = (true, limit.min(commands));
                         continue;
                     }
                     Some(BatchPause::Cold) => told(&Error::Timeout),
                     Some(BatchPause::Refused(Error::Elsewhere(_))) => break (0, None),
                     Some(BatchPause::Refused(error)) => told(&error),
-                    Some(BatchPause::NoTopic) => match Box::pin(self.make()).await {
+                    Some(BatchPause::NoTopic) => match Box::pin(self.create_topic()).await {
                         Ok(()) => continue,
-                        Err(refusal) => refusal,
+                        Err(failure) => failure,
                     },
-                    // One command alone, or a transaction.
+                    // Retries the single command or transaction as a cross-partition batch.
                     Some(BatchPause::Elsewhere) => {
-                        (is_wide, most) = (true, 1);
+                        (is_wide, limit) = (true, 1);
                         continue;
                     }
-                    _ => TOO_MUCH.to_owned(),
+                    _ => TOO_LARGE.to_owned(),
                 };
-                break (1, Some(refusal));
+                break (1, Some(failure));
             }
             let claims = serving.take_claims();
-            if turn.is_empty() {
-                resolve(claims, Ok(()));
-                self.announce(effects, begin);
+            if batch.is_empty() {
+                resolve_claims(claims, Ok(()));
+                self.apply_effects(effects, begin);
                 break (done, None);
             }
-            if begun.is_none() {
-                turn.share_batch();
+            if started.is_none() {
+                batch.share_batch();
             }
             // The writes stay in memory until they are appended.
             let (writes, staged) = (Charge::default(), effects.staged.records.iter());
             writes.set(
-                turn.bytes()
+                batch.bytes()
                     + staged
                         .map(|it| size_of_val(it) + it.0.len() + it.1.len())
                         .sum::<usize>(),
             );
-            let decided = match std::mem::take(&mut effects.staged) {
-                records if records.is_empty() => self.timer.limit(pin!(turn.decide())).await,
+            let appended = match std::mem::take(&mut effects.staged) {
+                records if records.is_empty() => self.timer.limit(pin!(batch.decide())).await,
                 records => {
-                    begun.get_or_insert_with(Instant::now);
-                    Box::pin(staged::commit(&self.session.topic, turn, records)).await
+                    started.get_or_insert_with(Instant::now);
+                    Box::pin(staged::commit(&self.session.topic, batch, records)).await
                 }
             };
-            let claims = match &decided {
+            let claims = match &appended {
                 Ok(Some(_)) => claims,
                 _ => {
                     claims.into_iter().for_each(Claim::release);
                     Vec::new()
                 }
             };
-            match decided {
-                Ok(Some(settling)) => {
+            match appended {
+                Ok(Some(commit)) => {
                     serving.wake_missed(self.session.topic.name(), &effects.heads);
-                    self.announce(effects, begin);
-                    self.settling.push(PendingReplies {
-                        answers: begin..out.len(),
+                    self.apply_effects(effects, begin);
+                    self.uncommitted.push(PendingReplies {
+                        range: begin..out.len(),
                         count: done,
-                        settling,
+                        commit,
                         claims,
                     });
                     break (done, None);
                 }
-                // Somebody has written a row meanwhile.
-                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => {
-                    // Scripts and the like could stop the table for seconds.
-                    if begun.is_some_and(|begun| begun.elapsed() > STARVED_AFTER) && !asked.any(needs_pool) {
+                // Conflict: a concurrent write changed a row that the batch read.
+                Ok(None) if started.get_or_insert_with(Instant::now).elapsed() < COMMAND_TIMEOUT => {
+                    // Commands that run in the script pool get no priority, because they could block the table for
+                    // seconds.
+                    if started.is_some_and(|started| started.elapsed() > STARVED_AFTER) && !input.any(needs_pool) {
                         let table = self.session.topic.name();
                         priority = Some(Box::pin(self.inner.priorities.renew(table, priority.take())).await);
                     }
                     yield_now().await;
                 }
-                Ok(None) => break (1, Some(CONTENDED.to_owned())),
+                Ok(None) => break (1, Some(TOO_MANY_CONFLICTS.to_owned())),
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(error) if done == 1 => break (1, Some(told(&error))),
-                Err(_) => (self.unbatched, most) = (done, 1),
+                Err(_) => (self.unbatched, limit) = (done, 1),
             }
         };
         if done == 0 {
@@ -176,86 +180,88 @@ impl Runner {
             return 0;
         }
         self.unbatched = self.unbatched.saturating_sub(done);
-        if let Some(refusal) = refusal {
+        if let Some(failure) = failure {
             out.truncate(begin);
-            out.error(&refusal);
+            out.error(&failure);
         }
         done
     }
 
-    /// Puts commands into a turn, and their answers behind the others. A script has a turn of its own, on another thread.
-    pub(super) async fn fill(
+    /// Executes commands against `batch` and appends their replies to `out`. A script runs in its own batch, in the
+    /// script pool.
+    pub(super) async fn execute(
         &mut self,
-        mut turn: CommandBatch,
+        mut batch: CommandBatch,
         mut serving: Serving,
-        asked: &BatchInput<'_>,
-        most: usize,
+        input: &BatchInput<'_>,
+        limit: usize,
         out: &mut Replies,
     ) -> (CommandBatch, Serving, BatchOutcome) {
-        if let BatchInput::Exec(_, watched) = asked {
-            let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
+        if let BatchInput::Exec(_, watched) = input {
+            let has_heads = batch.is_of_bytes() && batch.is_in_one_piece();
             match Box::pin(self.is_any_created(watched, has_heads)).await {
                 Ok(false) => {}
                 Ok(true) => {
                     out.null_array();
-                    return (turn, serving, (1, None, Effects::default()));
+                    return (batch, serving, (1, None, Effects::default()));
                 }
-                Err(error) => return (turn, serving, (0, Some(error.into()), Effects::default())),
+                Err(error) => return (batch, serving, (0, Some(error.into()), Effects::default())),
             }
         }
-        if !asked.any(needs_pool) {
+        if !input.any(needs_pool) {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
-            let filled = fill(
+            let outcome = execute_commands(
                 &self.inner,
                 (table, client),
-                (&mut turn, &mut serving),
-                asked,
-                most,
+                (&mut batch, &mut serving),
+                input,
+                limit,
                 out,
             );
-            return (turn, serving, filled);
+            return (batch, serving, outcome);
         }
         let table = self.session.topic.name().to_owned();
-        let (command, transaction) = match asked {
-            BatchInput::Commands(commands, first) => (Commands::one(commands.get(*first).to_vec()), None),
+        let (command, transaction) = match input {
+            BatchInput::Commands(commands, first) => (Commands::single(commands.get(*first).to_vec()), None),
             BatchInput::Exec(queue, watched) => (
                 Commands::default(),
                 Some((MultiQueue::clone(queue), WatchedKeys::clone(watched))),
             ),
         };
-        let writes = asked.any(|command| command.flags.contains(&"write"));
+        let writes = input.any(|command| command.flags.contains(&"write"));
         Box::pin(self.run_in_script_pool(writes, out, move |inner, client, out| {
-            let asked = match &transaction {
+            let input = match &transaction {
                 Some((queue, watched)) => BatchInput::Exec(queue, watched),
                 None => BatchInput::Commands(&command, 0),
             };
-            let filled = fill(
+            let outcome = execute_commands(
                 inner,
                 (table.as_str(), client),
-                (&mut turn, &mut serving),
-                &asked,
+                (&mut batch, &mut serving),
+                &input,
                 1,
                 out,
             );
-            (turn, serving, filled)
+            (batch, serving, outcome)
         }))
         .await
     }
 
-    /// A turn is decided on, whose answers begin there: others hear of it.
-    pub(super) fn announce(&mut self, effects: Effects, begin: usize) {
+    /// After a batch is accepted, queues its Pub/Sub messages and registers the table with the sweeper. `begin` is the
+    /// position of the batch's replies.
+    pub(super) fn apply_effects(&mut self, effects: Effects, begin: usize) {
         let table = self.session.topic.name();
         self.published.add(begin, effects.messages);
-        if self.swept != table && self.inner.authorizer.exists(table) {
-            table.clone_into(&mut self.swept);
-            sweep::look_after(&self.inner, table);
+        if self.swept_table != table && self.inner.authorizer.topic_exists(table) {
+            table.clone_into(&mut self.swept_table);
+            sweep::register(&self.inner, table);
         }
     }
 
-    /// Makes the topic, where a write may.
-    pub(super) async fn make(&self) -> Result<(), String> {
+    /// Auto-creates the selected table's topic, if settings, ACLs and quotas allow it.
+    pub(super) async fn create_topic(&self) -> Result<(), String> {
         let topic = &self.session.topic;
-        if !self.inner.creates {
+        if !self.inner.auto_create {
             return Err(format!(
                 "ERR topic '{}' does not exist and auto.create.topics.enable=false; create it with `weir topic create {0} \
                  --config cleanup.policy=compact --config kv.enable=true --config kv.value=bytes`",
@@ -263,44 +269,44 @@ impl Runner {
             ));
         }
         let authorizer = &self.inner.authorizer;
-        let maker = self.visitor.as_ref().filter(|_| !authorizer.exists(topic.name()));
-        if let Some(visitor) = maker {
-            // It may have been deleted since the gate has seen it.
-            let allowed = authorizer.of_table(visitor, Permission::Make, topic.name(), true);
+        let creator = self.caller.as_ref().filter(|_| !authorizer.topic_exists(topic.name()));
+        if let Some(caller) = creator {
+            // The topic may have been deleted since the command was authorized.
+            let allowed = authorizer.check_table(caller, Permission::CreateStrict, topic.name(), true);
             allowed.map_err(|denied| format!("NOPERM {denied}"))?;
-            if !self.toll.may_make(1) {
+            if !self.throttle.may_make(1) {
                 return Err(format!("ERR {MUTATION_QUOTA_EXCEEDED}"));
             }
         }
-        let (ending, made) = match in_time(topic.make()).await {
-            // It is made, and on other nodes.
+        let (ending, result) = match with_timeout(topic.make()).await {
+            // `Elsewhere` means that the topic was created, on other nodes.
             Ok(()) | Err(Error::Elsewhere(_)) => (Ending::Done, Ok(())),
             Err(error @ (Error::Timeout | Error::Unavailable(_))) => (Ending::Unknown, Err(told(&error))),
             Err(error) => return Err(told(&error)),
         };
-        if let Some(visitor) = maker {
-            authorizer.audit_event(visitor, CREATE_TABLE, topic.name(), None, ending);
+        if let Some(caller) = creator {
+            authorizer.audit_event(caller, CREATE_TABLE, topic.name(), None, ending);
         }
-        made
+        result
     }
 }
 
-/// Has commands done in a turn of a client's table, so many at most.
-fn fill(
+/// Executes up to `limit` commands against `batch`.
+fn execute_commands(
     inner: &Inner,
     (table, client): (&str, &mut Client),
-    (turn, serving): (&mut CommandBatch, &mut Serving),
-    asked: &BatchInput<'_>,
-    most: usize,
+    (batch, serving): (&mut CommandBatch, &mut Serving),
+    input: &BatchInput<'_>,
+    limit: usize,
     out: &mut Replies,
 ) -> BatchOutcome {
     let mut context = inner.context(client);
-    let mut rows = BatchRows::new(turn, table, &inner.subscriptions, &inner.scripts);
-    let list_keys = keyspace::lister(inner, table);
-    rows.list_keys = asked.any(needs_pool).then_some(&list_keys);
+    let mut rows = BatchRows::new(batch, table, &inner.subscriptions, &inner.scripts);
+    let list_keys = keyspace::key_lister(inner, table);
+    rows.list_keys = input.any(needs_pool).then_some(&list_keys);
     rows.can_stage = true;
     rows.has_level_2 = inner.cluster.is_none() || has_level_2(&inner.node.image());
-    let (commands, first) = match asked {
+    let (commands, first) = match input {
         BatchInput::Commands(commands, first) => (commands, *first),
         BatchInput::Exec(queue, watched) => {
             let pause = exec(&mut rows, queue, watched, &mut context, out);
@@ -312,20 +318,24 @@ fn fill(
         return (0, Some(pause), rows.effects);
     }
     let (begin, mut done) = (out.len(), 0);
-    while first + done < commands.len() && done < most && out.len() - begin < MUCH && rows.turn.bytes() < MUCH {
-        let words = commands.get(first + done);
-        let Ok(command) = Command::of(words) else { break };
-        let begins_anew = || command.blocks() || needs_pool(command);
-        if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && begins_anew() {
+    while first + done < commands.len()
+        && done < limit
+        && out.len() - begin < MAX_BATCH_BYTES
+        && rows.turn.bytes() < MAX_BATCH_BYTES
+    {
+        let args = commands.get(first + done);
+        let Ok(command) = Command::of(args) else { break };
+        let needs_new_batch = || command.blocks() || needs_pool(command);
+        if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && needs_new_batch() {
             break;
         }
         let result = match command.does {
-            Handler::Rows(does) if words.len() > 2 && matches!(command.name, "mget" | "exists" | "touch") => {
+            Handler::Rows(handler) if args.len() > 2 && matches!(command.name, "mget" | "exists" | "touch") => {
                 let reply = out.len();
-                let read = rows.read_atomically(does, words, out);
+                let read = rows.read_atomically(handler, args, out);
                 read.or_else(|halt| fail(halt, reply, out))
             }
-            _ => one(&mut rows, command, words, &mut context, out),
+            _ => execute_one(&mut rows, command, args, &mut context, out),
         };
         if let Err(pause) = result {
             return (done, Some(pause), rows.effects);
@@ -338,19 +348,20 @@ fn fill(
     (done, None, rows.effects)
 }
 
-/// Has one command done, unless it is for another turn. Of one that fails nothing stays but what its failure rests on.
-fn one(
+/// Executes one command, or returns why it must wait for another batch. A failed command's writes are rolled back, but
+/// its reads are still validated.
+fn execute_one(
     rows: &mut BatchRows<'_>,
     command: &Command,
-    words: &[Bytes],
+    args: &[Bytes],
     context: &mut ServerContext<'_>,
     out: &mut Replies,
 ) -> Result<(), BatchPause> {
     let begin = out.len();
     let done = match command.does {
-        Handler::Rows(does) => rows.attempt(does, words, out),
-        Handler::Talk(does) => does(context, words, out).and_then(|()| out.check_length(begin)),
-        Handler::Whole(kind) => rows.attempt(redis_commands::keyspace::handler(kind), words, out),
+        Handler::Rows(handler) => rows.attempt(handler, args, out),
+        Handler::Talk(handler) => handler(context, args, out).and_then(|()| out.check_length(begin)),
+        Handler::Whole(kind) => rows.attempt(redis_commands::keyspace::handler(kind), args, out),
         Handler::Flow(_) => {
             out.ok();
             Ok(())
@@ -359,7 +370,7 @@ fn one(
     done.or_else(|halt| fail(halt, begin, out))
 }
 
-/// Answers an error in place of all from `begin` on, or passes a pause on.
+/// Replaces the replies from `begin` on with the error, or propagates a pause.
 fn fail(halt: Halt, begin: usize, out: &mut Replies) -> Result<(), BatchPause> {
     out.truncate(begin);
     match halt {
@@ -390,9 +401,9 @@ fn exec(
     }
     out.array(queue.commands.len());
     let done = rows.atomically(|rows| {
-        for (command, words) in &queue.commands {
+        for (command, args) in &queue.commands {
             let reply = out.len();
-            one(rows, command, words, context, out).map_err(Halt::Pause)?;
+            execute_one(rows, command, args, context, out).map_err(Halt::Pause)?;
             // Which part of a transaction is applied must not depend on other clients.
             if out.bytes()[reply..]
                 .strip_prefix(b"-")
@@ -410,44 +421,44 @@ fn exec(
     done.or_else(|halt| fail(halt, begin, out))
 }
 
-/// The key of the head that a stored key may have.
-pub(super) fn head_of(key: &[u8]) -> Option<Bytes> {
+/// The key of the collection head record for `key`, or `None` if it would be too long.
+pub(super) fn head_key(key: &[u8]) -> Option<Bytes> {
     Some(layout::head(key)).filter(|head| head.len() <= tables::MAX_KEY_BYTES)
 }
 
-/// Keys that are read next, and how many commands have them.
-fn keys_of(asked: &BatchInput<'_>, escapes: bool, has_heads: bool) -> (Vec<Bytes>, usize) {
+/// The keys that the next commands read, and the number of commands covered.
+fn keys_to_prefetch(input: &BatchInput<'_>, escapes: bool, has_heads: bool) -> (Vec<Bytes>, usize) {
     let mut keys = Vec::new();
-    let mut add = |command: &Command, words: &[Bytes]| {
-        keys.extend(command.keys(words).map(|key| stored(key, escapes).into_owned()));
-        keys.len() < READ_IN
+    let mut add = |command: &Command, args: &[Bytes]| {
+        keys.extend(command.keys(args).map(|key| stored(key, escapes).into_owned()));
+        keys.len() < MAX_PREFETCH_KEYS
     };
     let mut count = 1;
-    match asked {
+    match input {
         BatchInput::Exec(queue, watched) => {
-            queue.commands.iter().all(|(command, words)| add(command, words));
+            queue.commands.iter().all(|(command, args)| add(command, args));
             keys.extend(watched.keys.iter().map(|(_, key, _)| key.clone()));
         }
         BatchInput::Commands(commands, first) => {
-            let mut has_room =
+            let mut fits =
                 |number| Command::of(commands.get(number)).is_ok_and(|command| add(command, commands.get(number)));
             count = (*first..commands.len())
-                .take_while(|number| has_room(*number))
+                .take_while(|number| fits(*number))
                 .count()
                 .max(1);
         }
     }
     if escapes && has_heads {
-        let heads: Vec<_> = keys.iter().filter_map(|key| head_of(key)).collect();
+        let heads: Vec<_> = keys.iter().filter_map(|key| head_key(key)).collect();
         keys.extend(heads);
     }
     (keys, count)
 }
 
-/// Has rows read on threads that may wait for the disk: then they are in memory. Answers their offsets.
-pub(super) async fn read_in(topic: &Topic, keys: Vec<Bytes>) -> Result<Vec<Option<i64>>> {
-    let share = keys.len().div_ceil(READERS).max(1);
-    let reading = keys.chunks(share).map(|keys| {
+/// Loads rows into memory on blocking threads, and returns their offsets.
+pub(super) async fn prefetch(topic: &Topic, keys: Vec<Bytes>) -> Result<Vec<Option<i64>>> {
+    let per_thread = keys.len().div_ceil(PREFETCH_THREADS).max(1);
+    let reading = keys.chunks(per_thread).map(|keys| {
         let (topic, keys) = (topic.clone(), keys.to_vec());
         tokio::task::spawn_blocking(move || {
             let offset = |key: &Bytes| Ok(tables::block_on(topic.get(key))?.map(|row| row.revision.offset));

@@ -1,13 +1,14 @@
 //! Blocked clients whose table another node leads. Each waits there over its own connection, so its disconnection ends the wait.
 //!
-//! The leader answers `WEIR.BLOCK` with the command's reply, or first with [`WAITING`]. If it fails before the reply, it may have removed
-//! an element for the client. The client then waits on only if its keys have not been written since it joined the queue.
+//! The leader responds to `WEIR.BLOCK` with the command's reply, or first with [`WAITING`]. If the leader fails before
+//! the reply, it may have popped an element for the client. The client then keeps waiting only if its keys have not
+//! been written since it joined the queue.
 
 use bytes::Bytes;
 use redis_commands::blocking::awaited_keys;
 use tokio::time::Instant;
 
-use super::blocked::{BlockedCommand, Place};
+use super::blocked::{BlockedCommand, WaitLocation};
 use super::commands::Command;
 use super::forward::{BLOCK, Connection, is_elsewhere};
 use super::reply::Replies;
@@ -17,19 +18,19 @@ use super::session::MultiQueue;
 use super::watched::WatchedKeys;
 use crate::service::Retry;
 
-/// The client is in the leader's queue.
+/// Interim reply: the client has joined the leader's queue.
 pub(super) const WAITING: &[u8] = b"+WAITING\r\n";
 
 pub(super) struct RemoteWait {
     node: i32,
     connection: Connection,
-    /// The awaited keys before the client joined the queue.
+    /// The state of the awaited keys before the client joined the queue.
     keys: WatchedKeys,
     received: Option<std::io::Result<Bytes>>,
 }
 
 impl RemoteWait {
-    /// Waits for the leader's reply. Cancelling it loses nothing.
+    /// Waits for the leader's reply. Cancel-safe.
     pub(super) async fn receive(&mut self) {
         if self.received.is_none() {
             self.received = Some(self.connection.next_reply().await);
@@ -42,7 +43,7 @@ impl RemoteWait {
 }
 
 impl Runner {
-    /// Joins the queue on `node`. Like the next function, it returns whether the command is answered.
+    /// Joins the queue on `node`. Returns whether the command has a reply.
     pub(super) async fn queue_at_node(
         &mut self,
         command: &Command,
@@ -50,14 +51,14 @@ impl Runner {
         node: i32,
         out: &mut Replies,
     ) -> bool {
-        let keys = self.note_keys(command, &blocked.words).await;
-        let ms = blocked.end.saturating_duration_since(Instant::now()).as_millis() + 1;
-        let words = [&[Bytes::from_static(BLOCK), ms.to_string().into()], &blocked.words[..]].concat();
-        let mut asked = self.ask(node, &[&words], &Retry::start(), out).await;
-        match asked.answers.pop() {
+        let keys = self.watch_awaited_keys(command, &blocked.args).await;
+        let ms = blocked.deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
+        let args = [&[Bytes::from_static(BLOCK), ms.to_string().into()], &blocked.args[..]].concat();
+        let mut result = self.send_to_node(node, &[&args], &Retry::start(), out).await;
+        match result.replies.pop() {
             Some(reply) if reply == WAITING => {
                 let connection = self.forwarder.as_mut().and_then(|forwarder| forwarder.take(node));
-                blocked.place = Place::Node(Box::new(RemoteWait {
+                blocked.location = WaitLocation::Remote(Box::new(RemoteWait {
                     node,
                     connection: connection.expect("a connection that has answered stays open"),
                     keys,
@@ -69,7 +70,7 @@ impl Runner {
                 out.append(&reply);
                 true
             }
-            None => asked.is_in_doubt && self.fail_if_written(command, &keys, out).await,
+            None => result.is_in_doubt && self.fail_if_written(command, &keys, out).await,
         }
     }
 
@@ -81,7 +82,7 @@ impl Runner {
         out: &mut Replies,
     ) -> bool {
         if remote.received.is_none() && self.inner.node.is_known_to_run(remote.node) {
-            blocked.place = Place::Node(remote);
+            blocked.location = WaitLocation::Remote(remote);
             return false;
         }
         let RemoteWait {
@@ -104,16 +105,16 @@ impl Runner {
         }
     }
 
-    /// Watches the awaited keys, apart from those that the client watches.
-    async fn note_keys(&mut self, command: &Command, words: &[Bytes]) -> WatchedKeys {
+    /// Records the state of the awaited keys, separately from the client's own `WATCH` set.
+    async fn watch_awaited_keys(&mut self, command: &Command, args: &[Bytes]) -> WatchedKeys {
         if command.flags.contains(&"readonly") {
             return WatchedKeys::default();
         }
-        let keys: Vec<_> = awaited_keys(command, words).cloned().collect();
-        let of_client = std::mem::take(&mut self.session.watched);
+        let keys: Vec<_> = awaited_keys(command, args).cloned().collect();
+        let saved = std::mem::take(&mut self.session.watched);
         let watched = self.watch_in_cluster(&keys, &mut Replies::default()).await;
         self.session.watched.is_incomplete |= watched.is_err();
-        std::mem::replace(&mut self.session.watched, of_client)
+        std::mem::replace(&mut self.session.watched, saved)
     }
 
     async fn fail_if_written(&mut self, command: &Command, keys: &WatchedKeys, out: &mut Replies) -> bool {
@@ -124,7 +125,7 @@ impl Runner {
         if !keys.is_incomplete {
             self.exec_in_cluster(&MultiQueue::default(), keys, &mut reply).await;
         }
-        let is_unchanged = self.settle_internal(&mut reply).await && reply.bytes() == b"*0\r\n";
+        let is_unchanged = self.await_internal_commits(&mut reply).await && reply.bytes() == b"*0\r\n";
         if !is_unchanged {
             out.error(IN_DOUBT);
         }

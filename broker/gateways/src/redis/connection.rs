@@ -1,4 +1,4 @@
-//! The connection loop: reads commands, has them executed and sends the replies.
+//! The connection loop: reads commands, passes them to the runner and sends the replies.
 //!
 //! Requests beyond [`FREE_BYTES`] and replies count against the same memory budgets as Kafka connections. A client that does not read its
 //! replies is not read from either, and eventually times out.
@@ -30,18 +30,17 @@ use super::server_commands::Client;
 
 const LOG_TARGET: &str = "broker::doors::redis::serve";
 
-/// Room for one read.
+/// Minimum capacity reserved when the read buffer grows.
 const READ_BYTES: usize = 16 << 10;
-/// A buffer of more is given back while nothing arrives.
-const KEPT_BYTES: usize = 4 << 10;
-/// After so long others have their turn.
-const TURN: Duration = Duration::from_millis(2);
-/// Answers are sent in pieces of so many bytes, so that no further buffer holds what the client has not read.
-const PIECE: usize = 64 << 10;
-/// Of a command that cannot be taken so much is read and forgotten, for so long, so that the client sees why.
-const PASSED_OVER: (usize, Duration) = (64 << 20, Duration::from_secs(5));
+/// The read buffer grows if it has less spare capacity than this.
+const MIN_SPARE_BYTES: usize = 4 << 10;
+/// The task yields after executing commands for longer than this.
+const YIELD_AFTER: Duration = Duration::from_millis(2);
+/// Replies are written in chunks of this size, so that unread data does not pile up in another buffer.
+const CHUNK_BYTES: usize = 64 << 10;
+/// After a protocol error, input is discarded up to this size and time, so that the client can read the error.
+const DRAIN_LIMITS: (usize, Duration) = (64 << 20, Duration::from_secs(5));
 
-/// Why a connection is closed.
 #[derive(Debug, thiserror::Error)]
 enum CloseReason {
     #[error("closed by the client")]
@@ -58,7 +57,7 @@ enum CloseReason {
     Io(#[from] io::Error),
 }
 
-/// Serves a connection until it ends, or the server does.
+/// Serves a connection until it closes or the server shuts down.
 pub(super) async fn serve(inner: Arc<Inner>, stream: HandedOver, control: &Control) {
     let mut connection = Connection::new(inner, stream);
     let mut work = pin!(connection.run(control));
@@ -77,35 +76,35 @@ struct Connection {
     access: Option<AccessControl>,
     runner: Runner,
     out: Replies,
-    /// What the command takes that is arriving, or done, and what waits for `EXEC`. It is one part, which can always grow to its
-    /// end: two of one client could wait for each other.
-    held: Option<Held>,
-    answers: ResponseShare,
+    /// Memory for the current command and the `MULTI` queue. It is a single reservation, which can always grow to its
+    /// full size: two reservations of one client could deadlock.
+    request_memory: Option<Held>,
+    response_memory: ResponseShare,
     timer: Pin<Box<Sleep>>,
-    /// When something arrived last, and since when the command is arriving.
+    /// When the last commands were processed.
     active_at: Instant,
-    command_since: Option<Instant>,
+    partial_since: Option<Instant>,
 }
 
 impl Connection {
     fn new(inner: Arc<Inner>, stream: HandedOver) -> Self {
         let id = inner.next_id.fetch_add(1, Relaxed);
         let client = Client::new(id, stream.address, "0".to_owned());
-        let answers = ResponseShare::new(stream.memory.answers.clone(), stream.address);
+        let response_memory = ResponseShare::new(stream.memory.answers.clone(), stream.address);
         let mut runner = Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone());
-        runner.responses = Some(answers.room());
+        runner.responses = Some(response_memory.room());
         Connection {
             access: AccessControl::new(&stream.guest, &runner.inner.authorizer),
-            answers,
+            response_memory,
             runner,
             stream,
             buffer: BytesMut::new(),
             parser: Parser::default(),
             out: Replies::default(),
-            held: None,
+            request_memory: None,
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             active_at: Instant::now(),
-            command_since: None,
+            partial_since: None,
         }
     }
 
@@ -113,38 +112,39 @@ impl Connection {
         loop {
             if let Err(ended) = self.serve_once(control).await {
                 if let CloseReason::Malformed(error) = &ended {
-                    self.refuse(error, control).await;
+                    self.send_protocol_error(error, control).await;
                 }
                 return ended;
             }
         }
     }
 
-    /// Answers what has arrived; else waits for more.
+    /// Executes the complete commands in the buffer, then reads more input.
     async fn serve_once(&mut self, control: &Control) -> Result<(), CloseReason> {
-        self.pass_messages_on().await?;
+        self.deliver_messages().await?;
         let mut has_waited = false;
-        let looked = self.parser.look(&self.buffer);
+        let parsed = self.parser.look(&self.buffer);
         let mut commands = self.parser.take(&mut self.buffer);
         if !commands.is_empty() {
-            self.command_since = None;
-            let pays_first = self.held.is_none();
-            let begun = Instant::now();
+            self.partial_since = None;
+            let was_unreserved = self.request_memory.is_none();
+            let started = Instant::now();
             let mut next = 0;
-            while next < commands.len() && !self.runner.session.quits {
-                self.pay(control).await;
-                self.answers.room().free().await;
+            while next < commands.len() && !self.runner.session.is_closing {
+                self.throttle(control).await;
+                self.response_memory.room().free().await;
                 next = match &mut self.access {
                     Some(access) => Box::pin(access.run(&mut self.runner, &mut commands, next, &mut self.out)).await,
                     None => self.runner.run(&commands, next, &mut self.out).await,
                 };
                 self.send().await?;
                 if self.runner.waiting.is_some() {
-                    let waited = self.wait(control).await;
+                    let waited = self.wait_while_blocked(control).await;
                     if matches!(waited, Err(CloseReason::Stopped | CloseReason::Idle)) {
-                        // The client gets an element that was removed for it, and another node learns that there was none.
+                        // Delivers an element that was already popped for the client. If there is none, tells a
+                        // forwarding node so.
                         if !self.runner.stop_waiting(&mut self.out).await && self.runner.session.is_forwarded {
-                            self.runner.refuse(&mut self.out);
+                            self.runner.reject_misrouted(&mut self.out);
                         }
                         self.send().await?;
                     }
@@ -152,70 +152,71 @@ impl Connection {
                     has_waited = true;
                 }
             }
-            if self.runner.session.quits {
+            if self.runner.session.is_closing {
                 let _ = self.stream.shutdown().await;
                 return Err(CloseReason::ByClient);
             }
             drop(commands);
-            if self.held.is_some() {
-                // The buffer of a large command goes with it.
+            if self.request_memory.is_some() {
+                // Frees the buffer that grew for a large command.
                 self.buffer = BytesMut::from(&self.buffer[..]);
             }
             match self.queued_bytes() > FREE_BYTES {
-                true => self.hold(0).await,
-                false => self.held = None,
+                true => self.reserve_memory(0).await,
+                false => self.request_memory = None,
             }
-            if !pays_first && self.held.is_none() {
-                self.pay(control).await;
+            if !was_unreserved && self.request_memory.is_none() {
+                self.throttle(control).await;
             }
             self.active_at = Instant::now();
-            if self.active_at - begun > TURN {
+            if self.active_at - started > YIELD_AFTER {
                 tables::yield_now().await;
             }
         }
-        looked?;
+        parsed?;
         match has_waited {
-            // More may have arrived meanwhile.
+            // More commands may have arrived while the client was blocked.
             true => Ok(()),
             false => self.read(control).await,
         }
     }
 
-    /// Sends what has come by its channels.
-    async fn pass_messages_on(&mut self) -> Result<(), CloseReason> {
-        let Some(listener) = &self.runner.session.listener else {
+    /// Sends pending Pub/Sub messages to the subscriber.
+    async fn deliver_messages(&mut self) -> Result<(), CloseReason> {
+        let Some(listener) = &self.runner.session.subscriber else {
             return Ok(());
         };
         // Each subscriber gets its own copy of a message.
-        self.answers.room().free().await;
+        self.response_memory.room().free().await;
         if !listener.tell(&mut self.out) {
             return Err(CloseReason::SubscriberDropped);
         }
         match &self.access {
             _ if self.out.is_empty() => Ok(()),
-            Some(access) if !access.lets_hear(listener.table()) => Err(CloseReason::SubscriberDropped),
+            Some(access) if !access.may_receive_messages(listener.table()) => Err(CloseReason::SubscriberDropped),
             _ => self.send().await,
         }
     }
 
-    /// Waits until the command that is next is to be tried again. A client that has gone takes no element with it.
-    async fn wait(&mut self, control: &Control) -> Result<(), CloseReason> {
-        self.pass_messages_on().await?;
+    /// Waits until the blocked command should be retried. Keeps reading to detect a disconnect, so that no element is
+    /// popped for a closed connection.
+    async fn wait_while_blocked(&mut self, control: &Control) -> Result<(), CloseReason> {
+        self.deliver_messages().await?;
         let Connection {
             stream,
             buffer,
             runner,
-            held,
+            request_memory,
             active_at,
             ..
         } = self;
-        if held.is_some() && active_at.elapsed() > stream.limits.frame_timeout {
+        if request_memory.is_some() && active_at.elapsed() > stream.limits.frame_timeout {
             return Err(CloseReason::Idle);
         }
         let Some(waiting) = &mut runner.waiting else {
             return Ok(());
         };
-        let mut over = pin!(waiting.next_try());
+        let mut retry = pin!(waiting.wait_for_retry());
         poll_fn(|cx| {
             while buffer.len() < FREE_BYTES {
                 match pin!(stream.read_buf(buffer)).poll(cx) {
@@ -226,7 +227,7 @@ impl Connection {
                 }
             }
             match control.order(cx) {
-                Order::GoOn => over.as_mut().poll(cx).map(Ok),
+                Order::GoOn => retry.as_mut().poll(cx).map(Ok),
                 _ => Poll::Ready(Err(CloseReason::Stopped)),
             }
         })
@@ -234,14 +235,14 @@ impl Connection {
     }
 
     /// Waits while the client is above a quota.
-    async fn pay(&mut self, control: &Control) {
+    async fn throttle(&mut self, control: &Control) {
         let info = match &self.access {
-            Some(access) => access.visitor().map(Caller::info),
+            Some(access) => access.caller().map(Caller::info),
             None => Some(&**self.stream.guest.info()),
         };
         match info {
-            // Nobody waits with memory that others need; it is counted all the same.
-            Some(info) if self.held.is_some() => _ = self.stream.toll.pause(info.identity(), "redis"),
+            // Records the usage without sleeping, because the connection holds memory that others need.
+            Some(info) if self.request_memory.is_some() => _ = self.stream.toll.pause(info.identity(), "redis"),
             Some(info) => self.stream.toll.pay(info.identity(), "redis", control).await,
             None => {}
         }
@@ -249,46 +250,46 @@ impl Connection {
 
     async fn read(&mut self, control: &Control) -> Result<(), CloseReason> {
         let expected = self.parser.expected();
-        if expected > FREE_BYTES && self.access.as_ref().is_some_and(|access| !access.is_open()) {
+        if expected > FREE_BYTES && self.access.as_ref().is_some_and(|access| !access.is_authenticated()) {
             return Err(Malformed::BeforeLogin.into());
         }
         if expected > FREE_BYTES {
-            self.hold(expected).await;
+            self.reserve_memory(expected).await;
         }
         let missing = expected.saturating_sub(self.buffer.len());
-        if self.buffer.capacity() - self.buffer.len() < missing.clamp(KEPT_BYTES, FREE_BYTES) {
+        if self.buffer.capacity() - self.buffer.len() < missing.clamp(MIN_SPARE_BYTES, FREE_BYTES) {
             self.buffer.reserve(missing.clamp(READ_BYTES, FREE_BYTES));
         }
-        let is_within = self.parser.is_within(&self.buffer);
-        if is_within && self.command_since.is_none() {
-            self.command_since = Some(Instant::now());
+        let is_partial = self.parser.is_within(&self.buffer);
+        if is_partial && self.partial_since.is_none() {
+            self.partial_since = Some(Instant::now());
         }
         let Connection {
             stream,
             buffer,
             timer,
             active_at,
-            command_since,
-            held,
+            partial_since,
+            request_memory,
             runner,
             ..
         } = self;
-        let listener = runner.session.listener.as_ref();
-        let mut rung = pin!(listener.map(|listener| listener.rung()));
+        let listener = runner.session.subscriber.as_ref();
+        let mut notified = pin!(listener.map(|listener| listener.rung()));
         let limits = stream.limits.clone();
-        let end = match command_since {
-            // What has arrived has had a second for so many bytes.
+        let deadline = match partial_since {
+            // Extends the deadline by one second per `SLOWEST_BYTES_PER_SECOND` received.
             Some(since) => {
                 let seconds = buffer.len() / SLOWEST_BYTES_PER_SECOND;
                 Some(*since + limits.frame_timeout + Duration::from_secs(seconds as u64))
             }
-            // Who keeps memory from others has no time to think.
-            None if held.is_some() => Some(*active_at + limits.frame_timeout),
+            // A client that holds request memory gets the frame timeout instead of the idle timeout.
+            None if request_memory.is_some() => Some(*active_at + limits.frame_timeout),
             None if listener.is_some() => None,
             None => limits.idle_timeout.map(|timeout| *active_at + timeout),
         };
-        if let Some(end) = end.filter(|end| timer.deadline() > *end) {
-            timer.as_mut().reset(end);
+        if let Some(deadline) = deadline.filter(|deadline| timer.deadline() > *deadline) {
+            timer.as_mut().reset(deadline);
         }
         let read = poll_fn(|cx| {
             if let Poll::Ready(read) = pin!(stream.read_buf(buffer)).poll(cx) {
@@ -297,16 +298,20 @@ impl Connection {
             if control.order(cx) != Order::GoOn {
                 return Poll::Ready(Err(CloseReason::Stopped));
             }
-            if rung.as_mut().as_pin_mut().is_some_and(|rung| rung.poll(cx).is_ready()) {
+            if notified
+                .as_mut()
+                .as_pin_mut()
+                .is_some_and(|notified| notified.poll(cx).is_ready())
+            {
                 return Poll::Ready(Ok(None));
             }
-            let Some(end) = end else { return Poll::Pending };
-            // It is set anew only when it has rung, and not for each command.
+            let Some(deadline) = deadline else { return Poll::Pending };
+            // The timer is extended only after it fires, to avoid a reset per command.
             while timer.as_mut().poll(cx).is_ready() {
-                if Instant::now() >= end {
+                if Instant::now() >= deadline {
                     return Poll::Ready(Err(CloseReason::Idle));
                 }
-                timer.as_mut().reset(end);
+                timer.as_mut().reset(deadline);
             }
             Poll::Pending
         });
@@ -316,67 +321,67 @@ impl Connection {
         }
     }
 
-    /// Waits until there may be so many bytes of the command that is arriving, beside what waits for `EXEC`.
-    async fn hold(&mut self, arriving: usize) {
-        // In large steps, for each may have to be waited for.
+    /// Reserves memory for `arriving` bytes of a command plus the `MULTI` queue, waiting if necessary.
+    async fn reserve_memory(&mut self, arriving: usize) {
+        // Reserves in large steps, because each may block.
         let bytes = (arriving + self.queued_bytes()).next_power_of_two();
-        let begun = Instant::now();
-        match &mut self.held {
-            Some(held) => held.grow(bytes).await,
-            None => self.held = Some(self.stream.memory.requests.hold(self.stream.address, bytes).await),
+        let started = Instant::now();
+        match &mut self.request_memory {
+            Some(request_memory) => request_memory.grow(bytes).await,
+            None => self.request_memory = Some(self.stream.memory.requests.hold(self.stream.address, bytes).await),
         }
-        // That others take it is not the client's fault.
-        let waited = begun.elapsed();
+        // Time spent waiting for memory does not count against the client's timeouts.
+        let waited = started.elapsed();
         self.active_at += waited;
-        self.command_since = self.command_since.map(|since| since + waited);
+        self.partial_since = self.partial_since.map(|since| since + waited);
     }
 
-    /// What waits for `EXEC`.
+    /// Size of the commands queued since `MULTI`.
     fn queued_bytes(&self) -> usize {
         self.runner.session.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
 
     async fn send(&mut self) -> Result<(), CloseReason> {
         let mut rest = self.out.bytes();
-        if rest.len() <= PIECE {
+        if rest.len() <= CHUNK_BYTES {
             self.stream.write_all(rest).await?;
             self.out.clear();
             return Ok(self.stream.flush().await?);
         }
         // The buffer is freed only as a whole.
-        self.answers.set(rest.len() as u64);
+        self.response_memory.set(rest.len() as u64);
         while !rest.is_empty() {
-            let (piece, others) = rest.split_at(rest.len().min(PIECE));
-            self.stream.write_all(piece).await?;
+            let (chunk, others) = rest.split_at(rest.len().min(CHUNK_BYTES));
+            self.stream.write_all(chunk).await?;
             rest = others;
         }
         self.stream.flush().await?;
-        self.answers.set(0);
+        self.response_memory.set(0);
         self.out.clear();
         Ok(())
     }
 
-    /// Says what is wrong, and lets the client read that before the connection ends.
-    async fn refuse(&mut self, error: &Malformed, control: &Control) {
+    /// Sends a protocol error, then drains the input so that the client can read the error before the close.
+    async fn send_protocol_error(&mut self, error: &Malformed, control: &Control) {
         self.out.error(&format!("ERR {error}"));
         if self.send().await.is_err() || self.stream.shutdown().await.is_err() {
             return;
         }
-        let (most, within) = PASSED_OVER;
+        let (max_bytes, timeout) = DRAIN_LIMITS;
         let Connection { stream, buffer, .. } = self;
-        let mut passed = 0;
-        let pass_over = poll_fn(|cx| {
-            while passed < most && control.order(cx) == Order::GoOn {
+        let mut discarded = 0;
+        let drain = poll_fn(|cx| {
+            while discarded < max_bytes && control.order(cx) == Order::GoOn {
                 buffer.clear();
                 buffer.reserve(READ_BYTES);
                 match pin!(stream.read_buf(buffer)).poll(cx) {
-                    Poll::Ready(Ok(1..)) => passed += buffer.len(),
+                    Poll::Ready(Ok(1..)) => discarded += buffer.len(),
                     Poll::Ready(_) => break,
                     Poll::Pending => return Poll::Pending,
                 }
             }
             Poll::Ready(())
         });
-        let _ = tokio::time::timeout(within, pass_over).await;
+        let _ = tokio::time::timeout(timeout, drain).await;
     }
 }

@@ -10,68 +10,74 @@ use tables::{BatchPause, Snapshot};
 
 use super::reply::Replies;
 use super::rows::told;
-use super::runner::{BatchInput, CONTENDED, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
+use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, in_doubt, with_timeout};
 
 impl Runner {
-    /// Answers one command, or a transaction, that has these keys. Whether it has: else another node is to be asked.
+    /// Runs one command or transaction on `keys`. Returns false, without a reply, if it must be routed again.
     pub(super) async fn run_distributed(
         &mut self,
-        asked: &BatchInput<'_>,
+        input: &BatchInput<'_>,
         mut keys: Vec<Bytes>,
         out: &mut Replies,
     ) -> bool {
-        // It comes after all that this client has asked for before.
-        self.settle(out).await;
-        if self.session.quits {
+        // The client's earlier commands must commit first.
+        self.await_commits(out).await;
+        if self.session.is_closing {
             return true;
         }
         keys.sort_unstable();
         keys.dedup();
         let begin = out.len();
-        let refusal = match self.attempt(asked, &keys, out).await {
+        let failure = match self.run_until_committed(input, &keys, out).await {
             Ok(None) => return true,
-            Ok(refusal) => refusal,
+            Ok(failure) => failure,
             Err(Error::Elsewhere(_)) => None,
             Err(error) => Some(told(&error)),
         };
         out.truncate(begin);
-        refusal.inspect(|refusal| out.error(refusal)).is_some()
+        failure.inspect(|failure| out.error(failure)).is_some()
     }
 
-    /// Answers what the client is told in place of what was put into `out`, if anything.
-    async fn attempt(&mut self, asked: &BatchInput<'_>, keys: &[Bytes], out: &mut Replies) -> Result<Option<String>> {
-        let (topic, begin, begun) = (self.session.topic.clone(), out.len(), Instant::now());
-        // What only writes needs no rows.
+    /// Executes and commits, retrying on conflict. Returns the error message, if any, that replaces the replies in
+    /// `out`.
+    async fn run_until_committed(
+        &mut self,
+        input: &BatchInput<'_>,
+        keys: &[Bytes],
+        out: &mut Replies,
+    ) -> Result<Option<String>> {
+        let (topic, begin, started) = (self.session.topic.clone(), out.len(), Instant::now());
+        // The first attempt takes no snapshot, because blind writes need none.
         let mut reads = false;
-        while begun.elapsed() < TIME_ALLOWED {
+        while started.elapsed() < COMMAND_TIMEOUT {
             out.truncate(begin);
-            let moment = match reads {
-                true => in_time(topic.moment(keys)).await?,
+            let snapshot = match reads {
+                true => with_timeout(topic.moment(keys)).await?,
                 false => Snapshot::default(),
             };
-            let turn = in_time(topic.turn_apart(moment)).await?;
-            // Nobody is blocked on a table with several partitions.
+            let batch = with_timeout(topic.turn_apart(snapshot)).await?;
+            // Clients never block on a table with several partitions.
             let serving = Serving::new(&self.inner.waiters);
-            let (turn, _, (_, pause, effects)) = self.fill(turn, serving, asked, 1, out).await;
+            let (batch, _, (_, pause, effects)) = self.execute(batch, serving, input, 1, out).await;
             match pause {
-                None => match in_time(turn.decide()).await {
+                None => match with_timeout(batch.decide()).await {
                     Ok(Some(_)) => {
-                        self.announce(effects, begin);
+                        self.apply_effects(effects, begin);
                         return Ok(None);
                     }
-                    // Somebody has written a row meanwhile.
+                    // Conflict with a concurrent write: retry.
                     Ok(None) => {}
                     Err(Error::Timeout) => return Ok(Some(in_doubt(&Error::Timeout))),
                     Err(error) => return Err(error),
                 },
                 Some(BatchPause::Cold) if !reads => reads = true,
-                Some(BatchPause::Full) => return Ok(Some(TOO_MUCH.to_owned())),
+                Some(BatchPause::Full) => return Ok(Some(TOO_LARGE.to_owned())),
                 Some(BatchPause::Refused(error)) => return Err(error),
                 Some(_) => {
                     return Err(Error::Elsewhere("the table changed during the command".to_owned()));
                 }
             }
         }
-        Ok(Some(CONTENDED.to_owned()))
+        Ok(Some(TOO_MANY_CONFLICTS.to_owned()))
     }
 }

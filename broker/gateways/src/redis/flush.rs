@@ -1,7 +1,7 @@
 //! `FLUSHDB` and `FLUSHALL`. They scan a table and delete its keys page by page, through the same routing as a client's commands.
 //!
-//! Invariant: they touch only the tables of numbered databases. Every key that existed at the start and was not written since is gone at
-//! the end, but other clients can see the steps.
+//! Invariant: they touch only the tables of numbered databases. Every key that existed at the start and was not written
+//! since is gone at the end, but the flush is not atomic.
 
 use bytes::Bytes;
 use node::metadata::decide::is_table;
@@ -10,7 +10,7 @@ use redis_commands::scan::LARGEST_PAGE;
 use weir_network::audit::Ending;
 
 use super::commands::{Command, KeyspaceCommand};
-use super::forward::{elements, error_in};
+use super::forward::{parse_error, split_array};
 use super::parse::Commands;
 use super::reply::Replies;
 use super::rows::{Done, Halt};
@@ -19,11 +19,11 @@ use super::{TOPIC, keyspace, number};
 use crate::authorizer::Permission;
 
 const AUDIT_EVENT: &str = "FlushTable";
-const UNEXPECTED: &str = "ERR unexpected reply from another node";
+const UNEXPECTED_REPLY: &str = "ERR unexpected reply from another node";
 
 impl Runner {
-    /// Runs one of the two, or queues `FLUSHDB` in a transaction.
-    pub(super) async fn flush(&mut self, command: &'static Command, words: &[Bytes], out: &mut Replies) -> Done {
+    /// Runs `FLUSHDB` or `FLUSHALL`, or queues `FLUSHDB` in a transaction.
+    pub(super) async fn flush(&mut self, command: &'static Command, args: &[Bytes], out: &mut Replies) -> Done {
         let (is_all, selected) = (command.name == "flushall", self.session.topic.name());
         if !is_all && database_of(selected).is_none() {
             let error = format!("ERR FLUSHDB empties only numbered databases, not the table '{selected}'");
@@ -33,11 +33,11 @@ impl Runner {
             if is_all {
                 return Err("ERR FLUSHALL is not allowed in a transaction; use FLUSHDB, or run it before MULTI".into());
             }
-            queue.push(command, words)?;
+            queue.push(command, args)?;
             out.simple("QUEUED");
             return Ok(());
         }
-        check_options(words)?;
+        check_options(args)?;
         let image = self.inner.node.image();
         let mut tables: Vec<String> = image.topics().map(|topic| topic.name.to_string()).collect();
         tables.retain(|name| database_of(name).is_some() && is_table(&image, name));
@@ -45,13 +45,13 @@ impl Runner {
             tables = vec![selected.to_owned()];
         }
         let authorizer = &self.inner.authorizer;
-        if let Some(visitor) = self.visitor.as_ref().filter(|visitor| authorizer.restricts(visitor)) {
-            let allowed = |table: &String| authorizer.of_table(visitor, Permission::Delete, table, true);
+        if let Some(caller) = self.caller.as_ref().filter(|caller| authorizer.acls_apply_to(caller)) {
+            let allowed = |table: &String| authorizer.check_table(caller, Permission::Delete, table, true);
             let allowed = tables.iter().try_for_each(allowed);
             allowed.map_err(|denied| Halt::Error(format!("NOPERM {denied}").into()))?;
         }
-        self.settle(out).await;
-        if self.session.quits {
+        self.await_commits(out).await;
+        if self.session.is_closing {
             return Ok(());
         }
         for table in tables {
@@ -61,11 +61,11 @@ impl Runner {
         Ok(())
     }
 
-    /// Notes a flush of the selected table in the audit log.
+    /// Records a flush of the selected table in the audit log.
     pub(super) fn audit_flush(&self, ending: Ending<'_>) {
-        if let Some(visitor) = &self.visitor {
+        if let Some(caller) = &self.caller {
             let table = self.session.topic.name();
-            (self.inner.authorizer).audit_event(visitor, AUDIT_EVENT, table, None, ending);
+            (self.inner.authorizer).audit_event(caller, AUDIT_EVENT, table, None, ending);
         }
     }
 
@@ -83,19 +83,19 @@ impl Runner {
 
     async fn delete_all(&mut self) -> Done {
         // Nodes of earlier releases have only `DEL`, which conflicts with concurrent writes.
-        let is_known = self.forwarder.is_none() || self.inner.tables.can_gather();
-        let (delete, mut cursor) = (Bytes::from(if is_known { DELETE } else { "DEL" }), Bytes::from("0"));
+        let is_supported = self.forwarder.is_none() || self.inner.tables.can_gather();
+        let (delete, mut cursor) = (Bytes::from(if is_supported { DELETE } else { "DEL" }), Bytes::from("0"));
         loop {
             let (next, keys) = self.scan_page(cursor).await?;
-            let commands = Commands::of(keys.into_iter().map(|key| [delete.clone(), key]));
+            let commands = Commands::from_arrays(keys.into_iter().map(|key| [delete.clone(), key]));
             let (mut done, mut replies) = (0, Replies::default());
-            while done < commands.len() && !self.session.quits {
+            while done < commands.len() && !self.session.is_closing {
                 done += self.run_on_rows(&commands, done, &mut replies).await;
             }
-            self.settle_internal(&mut replies).await;
+            self.await_internal_commits(&mut replies).await;
             // Each reply is one line.
             let mut lines = replies.bytes().split(|byte| *byte == b'\n');
-            lines.find_map(error_in).map_or(Ok(()), Err)?;
+            lines.find_map(parse_error).map_or(Ok(()), Err)?;
             if next == "0" {
                 return Ok(());
             }
@@ -103,19 +103,16 @@ impl Runner {
         }
     }
 
-    /// The next cursor, and the keys.
+    /// Runs one `SCAN` and returns the next cursor and the keys.
     async fn scan_page(&mut self, cursor: Bytes) -> Result<(Bytes, Vec<Bytes>), Halt> {
-        let words = ["SCAN".into(), cursor, "COUNT".into(), LARGEST_PAGE.to_string().into()];
+        let args = ["SCAN".into(), cursor, "COUNT".into(), LARGEST_PAGE.to_string().into()];
         let mut reply = Replies::default();
         match self.forwarder.is_some() {
-            true => {
-                self.keyspace_in_cluster(KeyspaceCommand::Scan, &words, &mut reply)
-                    .await
-            }
-            false => keyspace::run(KeyspaceCommand::Scan, &words, &self.session.topic, &mut reply).await?,
+            true => self.keyspace_in_cluster(KeyspaceCommand::Scan, &args, &mut reply).await,
+            false => keyspace::run(KeyspaceCommand::Scan, &args, &self.session.topic, &mut reply).await?,
         }
         let page = parse_page(reply.bytes());
-        page.ok_or_else(|| error_in(reply.bytes()).unwrap_or(UNEXPECTED.into()))
+        page.ok_or_else(|| parse_error(reply.bytes()).unwrap_or(UNEXPECTED_REPLY.into()))
     }
 }
 
@@ -136,11 +133,11 @@ fn parse_page(reply: &[u8]) -> Option<(Bytes, Vec<Bytes>)> {
             reply.get(first_line(reply)? + 1..reply.len() - 2)?,
         ))
     };
-    let [cursor, keys] = elements(reply, 2)?[..] else {
+    let [cursor, keys] = split_array(reply, 2)?[..] else {
         return None;
     };
     let count = number::whole(keys.get(1..first_line(keys)?)?.trim_ascii_end())?;
-    let keys = elements(keys, usize::try_from(count).ok()?)?.into_iter().map(bulk);
+    let keys = split_array(keys, usize::try_from(count).ok()?)?.into_iter().map(bulk);
     Some((bulk(cursor)?, keys.collect::<Option<_>>()?))
 }
 
@@ -149,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_tables_that_select_gives_for_a_number_are_databases() {
+    fn recognizes_only_canonical_database_table_names() {
         assert_eq!(["redis", "redis-12"].map(database_of), [Some(0), Some(12)]);
         for other in [
             "redis-0",

@@ -24,63 +24,64 @@ use weir_network::peers::Cluster;
 use super::commands::Command;
 use super::rows::Halt;
 
-/// Says whose commands follow.
+/// Sets the database and RESP version for the commands that follow.
 pub(super) const FOR: &[u8] = b"WEIR.FOR";
-/// Asks which [state](super::watched::KeyState) a key has.
+/// Requests a key's [state](super::watched::KeyState).
 pub(super) const OFFSET: &[u8] = b"WEIR.OFFSET";
-/// Says which state of a key was watched.
+/// Passes the state that a key had at `WATCH`.
 pub(super) const AT: &[u8] = b"WEIR.AT";
 /// Runs `SCAN`, `KEYS` or `DBSIZE` on a set of partitions. Needs level 2 of `weir.version`.
 pub(super) const PART: &[u8] = b"WEIR.PART";
 /// Runs a blocking command with a timeout in milliseconds, and waits if necessary. Needs level 2 of `weir.version`.
 pub(super) const BLOCK: &[u8] = b"WEIR.BLOCK";
-/// Has a message sent to those that listen on that node.
+/// Delivers a message to the receiving node's subscribers.
 pub(super) const PUBLISH: &[u8] = b"WEIR.PUBLISH";
-/// Begins the answer of a node that another one is to be asked in place of.
+/// Error prefix with which a node rejects a command that another node must serve.
 pub(super) const ELSEWHERE: &str = "ELSEWHERE";
-/// Room for one read.
+/// Buffer capacity reserved for each read.
 const READ_BYTES: usize = 64 << 10;
-/// Between two checks whether a node that has not answered yet still sends heartbeats.
+/// How often to check that a node still sends heartbeats while its reply is pending.
 const HEARTBEAT_POLL: Duration = Duration::from_millis(100);
 
 /// A client's connections to the other nodes.
 pub(super) struct Forwarder {
     cluster: Arc<Cluster>,
     node: Arc<Node>,
-    open: BTreeMap<i32, Connection>,
+    connections: BTreeMap<i32, Connection>,
 }
 
 pub(super) struct Connection {
     stream: Stream,
-    read: BytesMut,
-    /// The database and the version that were said last.
-    said: Option<(String, bool)>,
+    buffer: BytesMut,
+    /// The database and RESP3 flag last sent with `WEIR.FOR`.
+    sent_session: Option<(String, bool)>,
 }
 
 /// The outcome of forwarded commands.
 #[derive(Debug, Default)]
 pub(super) struct ForwardOutcome {
-    /// The answers to the first ones, each whole.
-    pub(super) answers: Vec<Bytes>,
-    /// The others may have been done. Else none of them was.
+    /// Complete replies to a prefix of the commands.
+    pub(super) replies: Vec<Bytes>,
+    /// Whether the commands without a reply may have been executed. If false, none was.
     pub(super) is_in_doubt: bool,
-    /// The memory of the answers.
+    /// Memory charged for `replies`.
     charge: Charge,
 }
 
 impl ForwardOutcome {
-    /// Gives up the commands whose answers do not fit into memory. Reads are forwarded again after the client has the earlier answers.
+    /// Fails the commands whose replies do not fit in memory. Reads are forwarded again after the client has received
+    /// the earlier replies.
     fn out_of_memory(&mut self, commands: &[&[Bytes]]) {
-        let only_reads = |words: &&[Bytes]| Command::of(words).is_ok_and(|command| command.flags.contains(&"readonly"));
-        let (count, doubt) = match commands[self.answers.len()..].iter().all(only_reads) {
-            true => (self.answers.len().max(1), ""),
+        let is_read_only = |args: &&[Bytes]| Command::of(args).is_ok_and(|command| command.flags.contains(&"readonly"));
+        let (count, doubt) = match commands[self.replies.len()..].iter().all(is_read_only) {
+            true => (self.replies.len().max(1), ""),
             false if self.is_in_doubt => (
                 commands.len(),
                 "; the data may have been written, so check before retrying",
             ),
             false => (commands.len(), ""),
         };
-        self.answers
+        self.replies
             .resize(count, format!("-{OUT_OF_MEMORY}{doubt}\r\n").into());
         self.is_in_doubt = false;
     }
@@ -91,204 +92,213 @@ impl Forwarder {
         Forwarder {
             cluster,
             node,
-            open: BTreeMap::new(),
+            connections: BTreeMap::new(),
         }
     }
 
-    /// Has another node do some commands, one after the other, each as it is sent.
-    pub(super) async fn ask(
+    /// Pipelines `commands` to `node` and collects the replies. `session` is the client's database and RESP3 flag.
+    pub(super) async fn send(
         &mut self,
         node: i32,
-        whose: (&str, bool),
+        session: (&str, bool),
         commands: &[&[Bytes]],
-        within: Duration,
+        time_limit: Duration,
     ) -> ForwardOutcome {
-        let open = self.open.remove(&node);
-        let (open, asked) = self.ask_over(node, open, whose, commands, within).await;
-        self.open.extend(open.map(|connection| (node, connection)));
-        asked
+        let open = self.connections.remove(&node);
+        let (open, outcome) = self.send_on_connection(node, open, session, commands, time_limit).await;
+        self.connections.extend(open.map(|connection| (node, connection)));
+        outcome
     }
 
     /// Takes the connection to a node, on which a further reply is expected.
     pub(super) fn take(&mut self, node: i32) -> Option<Connection> {
-        self.open.remove(&node)
+        self.connections.remove(&node)
     }
 
     pub(super) fn put_back(&mut self, node: i32, connection: Connection) {
-        self.open.insert(node, connection);
+        self.connections.insert(node, connection);
     }
 
     /// Sends commands to all other nodes at the same time, so that a slow one delays no other.
-    pub(super) async fn broadcast(&mut self, database: &str, commands: &[&[Bytes]], within: Duration) {
+    pub(super) async fn broadcast(&mut self, database: &str, commands: &[&[Bytes]], time_limit: Duration) {
         let mut nodes = self.node.peers().connected();
         nodes.retain(|node| *node != self.node.meta().node_id);
-        let open: Vec<_> = nodes.iter().map(|node| (*node, self.open.remove(node))).collect();
-        let mut asking = Vec::new();
+        let open: Vec<_> = nodes
+            .iter()
+            .map(|node| (*node, self.connections.remove(node)))
+            .collect();
+        let mut requests = Vec::new();
         for (node, open) in open {
-            asking.push(self.ask_over(node, open, (database, false), commands, within));
+            requests.push(self.send_on_connection(node, open, (database, false), commands, time_limit));
         }
-        for (node, (open, _)) in nodes.into_iter().zip(join_all(asking).await) {
-            self.open.extend(open.map(|connection| (node, connection)));
+        for (node, (open, _)) in nodes.into_iter().zip(join_all(requests).await) {
+            self.connections.extend(open.map(|connection| (node, connection)));
         }
     }
 
-    /// Returns the connection if it can be used again. A frozen node keeps its connections open: once its heartbeats stop, nothing is
-    /// sent to it and no answer is awaited.
-    async fn ask_over(
+    /// Also returns the connection if it is reusable. A frozen node keeps its connections open, so the request is
+    /// abandoned once the node's heartbeats stop.
+    async fn send_on_connection(
         &self,
         node: i32,
         open: Option<Connection>,
-        whose: (&str, bool),
+        session: (&str, bool),
         commands: &[&[Bytes]],
-        within: Duration,
+        time_limit: Duration,
     ) -> (Option<Connection>, ForwardOutcome) {
-        let mut asked = ForwardOutcome::default();
+        let mut outcome = ForwardOutcome::default();
         let silent = async {
             while self.node.is_known_to_run(node) {
                 sleep(HEARTBEAT_POLL).await;
             }
         };
         let work = async {
-            // One that the other node has closed would leave it open whether the commands were done.
+            // Writing to a connection that the peer has closed would leave the commands in doubt.
             let connection = match open.filter(Connection::is_alive) {
                 Some(connection) => connection,
                 None => Connection {
                     stream: self.cluster.reach(node).await.ok()?,
-                    read: BytesMut::new(),
-                    said: None,
+                    buffer: BytesMut::new(),
+                    sent_session: None,
                 },
             };
-            connection.ask(whose, commands, &mut asked).await
+            connection.round_trip(session, commands, &mut outcome).await
         };
         let open = tokio::select! {
             biased;
             () = silent => None,
-            open = timeout(within, work) => open.ok().flatten(),
+            open = timeout(time_limit, work) => open.ok().flatten(),
         };
-        (open, asked)
+        (open, outcome)
     }
 }
 
 impl Connection {
     pub(super) async fn next_reply(&mut self) -> io::Result<Bytes> {
-        next(&mut self.stream, &mut self.read, |_| true).await
+        read_reply(&mut self.stream, &mut self.buffer, |_| true).await
     }
 
-    /// Whether nothing has arrived that nobody has asked for, such as its end.
+    /// Whether the socket has neither unsolicited data nor EOF pending.
     fn is_alive(&self) -> bool {
         matches!(self.stream.socket().try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    /// The connection stays where all was answered.
-    async fn ask(mut self, whose: (&str, bool), commands: &[&[Bytes]], asked: &mut ForwardOutcome) -> Option<Self> {
-        let (database, is_3) = whose;
+    /// Sends `commands` and reads their replies into `outcome`. Returns the connection if every command got a reply.
+    async fn round_trip(
+        mut self,
+        session: (&str, bool),
+        commands: &[&[Bytes]],
+        outcome: &mut ForwardOutcome,
+    ) -> Option<Self> {
+        let (database, is_3) = session;
         let mut sent = BytesMut::new();
-        let is_said = self
-            .said
+        let is_current = self
+            .sent_session
             .as_ref()
-            .is_some_and(|(known, of)| (known.as_str(), *of) == whose);
-        if !is_said {
+            .is_some_and(|(known, of)| (known.as_str(), *of) == session);
+        if !is_current {
             let version = if is_3 { "3" } else { "2" };
-            let words = [FOR, database.as_bytes(), version.as_bytes()].map(Bytes::copy_from_slice);
-            write(&words, &mut sent);
+            let args = [FOR, database.as_bytes(), version.as_bytes()].map(Bytes::copy_from_slice);
+            encode_command(&args, &mut sent);
         }
         // This can be far more than the client has sent, because each `EVALSHA` has become its script.
         let Ok(_sent) = Charge::of(commands.iter().copied().flatten().map(Bytes::len).sum()) else {
-            asked.out_of_memory(commands);
+            outcome.out_of_memory(commands);
             return Some(self);
         };
-        commands.iter().for_each(|words| write(words, &mut sent));
-        asked.is_in_doubt = true;
+        commands.iter().for_each(|args| encode_command(args, &mut sent));
+        outcome.is_in_doubt = true;
         let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
-        // At the same time: the other node reads no more while its answers are not taken. Where it has gone, they say what was done.
+        // Writes and reads concurrently, because the peer stops reading while its replies are unread. Write errors are
+        // ignored: the replies show what was executed.
         let writing = async {
             _ = writer.write_all(&sent).await;
             _ = writer.flush().await;
             pending().await
         };
         let reading = async {
-            if !is_said {
-                next(&mut reader, &mut self.read, |_| true).await.ok()?;
-                self.said = Some((database.to_owned(), is_3));
+            if !is_current {
+                read_reply(&mut reader, &mut self.buffer, |_| true).await.ok()?;
+                self.sent_session = Some((database.to_owned(), is_3));
             }
             let mut bytes = 0;
             for _ in commands {
-                // The answers are copied once more for the client.
-                let has_room = |buffered: usize| asked.charge.resize(2 * (bytes + buffered)).is_ok();
-                let answer = next(&mut reader, &mut self.read, has_room).await;
-                if answer
+                // Charged twice, because the replies are copied into the client's buffer.
+                let try_reserve = |buffered: usize| outcome.charge.resize(2 * (bytes + buffered)).is_ok();
+                let reply = read_reply(&mut reader, &mut self.buffer, try_reserve).await;
+                if reply
                     .as_ref()
                     .is_err_and(|error| error.kind() == io::ErrorKind::OutOfMemory)
                 {
-                    asked.out_of_memory(commands);
+                    outcome.out_of_memory(commands);
                 }
-                let answer = answer.ok()?;
-                bytes += answer.len();
-                if is_elsewhere(&answer) {
-                    asked.is_in_doubt = false;
+                let reply = reply.ok()?;
+                bytes += reply.len();
+                if is_elsewhere(&reply) {
+                    outcome.is_in_doubt = false;
                     return None;
                 }
-                asked.answers.push(answer);
+                outcome.replies.push(reply);
             }
             if bytes > SMALL {
                 // An idle connection must not keep the large buffer.
-                self.read = BytesMut::from(&self.read[..]);
+                self.buffer = BytesMut::from(&self.buffer[..]);
             }
-            asked.is_in_doubt = false;
+            outcome.is_in_doubt = false;
             Some(())
         };
-        let answered = tokio::select! { biased; never = writing => never, answered = reading => answered };
-        answered.map(|()| self)
+        let completed = tokio::select! { biased; never = writing => never, completed = reading => completed };
+        completed.map(|()| self)
     }
 }
 
-/// The next answer, of which `read` may have a part.
-async fn next(
+/// Reads the next complete reply. `buffer` may already hold part of it.
+async fn read_reply(
     reader: &mut (impl AsyncRead + Unpin),
-    read: &mut BytesMut,
-    has_room: impl Fn(usize) -> bool,
+    buffer: &mut BytesMut,
+    try_reserve: impl Fn(usize) -> bool,
 ) -> io::Result<Bytes> {
     loop {
-        if let Some(end) = end_of_first(read) {
-            return Ok(read.split_to(end).freeze());
+        if let Some(end) = first_reply_len(buffer) {
+            return Ok(buffer.split_to(end).freeze());
         }
-        if !has_room(read.len()) {
+        if !try_reserve(buffer.len()) {
             return Err(io::ErrorKind::OutOfMemory.into());
         }
-        read.reserve(READ_BYTES);
-        if reader.read_buf(read).await? == 0 {
+        buffer.reserve(READ_BYTES);
+        if reader.read_buf(buffer).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
 }
 
-pub(super) fn is_elsewhere(answer: &[u8]) -> bool {
-    (answer.strip_prefix(b"-")).is_some_and(|error| error.starts_with(ELSEWHERE.as_bytes()))
+pub(super) fn is_elsewhere(reply: &[u8]) -> bool {
+    (reply.strip_prefix(b"-")).is_some_and(|error| error.starts_with(ELSEWHERE.as_bytes()))
 }
 
-/// The error that an answer is, if it is one.
-pub(super) fn error_in(answer: &[u8]) -> Option<Halt> {
-    let error = answer.strip_prefix(b"-")?.trim_ascii_end();
+/// Returns the error if `reply` is an error reply.
+pub(super) fn parse_error(reply: &[u8]) -> Option<Halt> {
+    let error = reply.strip_prefix(b"-")?.trim_ascii_end();
     Some(Halt::Error(String::from_utf8_lossy(error).into_owned().into()))
 }
 
-/// The elements of an answer that is an array of so many.
-pub(super) fn elements(answer: &[u8], count: usize) -> Option<Vec<&[u8]>> {
-    let mut rest = answer.strip_prefix(format!("*{count}\r\n").as_bytes())?;
-    (0..count).map(|_| rest.split_off(..end_of_first(rest)?)).collect()
+/// Splits `reply` into its elements if it is an array of length `count`.
+pub(super) fn split_array(reply: &[u8], count: usize) -> Option<Vec<&[u8]>> {
+    let mut rest = reply.strip_prefix(format!("*{count}\r\n").as_bytes())?;
+    (0..count).map(|_| rest.split_off(..first_reply_len(rest)?)).collect()
 }
 
-fn write(words: &[Bytes], out: &mut BytesMut) {
-    out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    for word in words {
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word);
+fn encode_command(args: &[Bytes], out: &mut BytesMut) {
+    out.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
+    for arg in args {
+        out.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        out.extend_from_slice(arg);
         out.extend_from_slice(b"\r\n");
     }
 }
 
-/// Where the first answer ends, once it is whole.
-fn end_of_first(mut bytes: &[u8]) -> Option<usize> {
+/// The length of the first reply in `bytes`, or `None` if it is incomplete.
+fn first_reply_len(mut bytes: &[u8]) -> Option<usize> {
     let all = bytes.len();
     let mut missing = 1_u64;
     while missing > 0 {
@@ -322,14 +332,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_is_not_used_again_once_the_other_side_has_closed_it() {
+    async fn detects_connection_closed_by_peer() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = Stream::Plain(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         let (there, _) = listener.accept().await.unwrap();
         let connection = Connection {
             stream,
-            read: BytesMut::new(),
-            said: None,
+            buffer: BytesMut::new(),
+            sent_session: None,
         };
         assert!(connection.is_alive());
         drop(there);
@@ -338,26 +348,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_are_taken_while_commands_are_still_being_sent() {
+    async fn reads_replies_while_still_sending_commands() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection = Connection {
             stream: Stream::Plain(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()),
-            read: BytesMut::new(),
-            said: Some(("0".to_owned(), false)),
+            buffer: BytesMut::new(),
+            sent_session: Some(("0".to_owned(), false)),
         };
-        // Each command is its own answer, and together they are more than sockets hold.
+        // The peer echoes the commands, which together exceed the socket buffers.
         let (mut reader, mut writer) = listener.accept().await.unwrap().0.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
-        let (words, mut asked) = ([Bytes::from(vec![b'x'; 1 << 20])], ForwardOutcome::default());
-        let commands = [&words[..]; 100];
-        let asking = connection.ask(("0", false), &commands, &mut asked);
-        assert!(timeout(Duration::from_secs(60), asking).await.unwrap().is_some());
-        assert_eq!(asked.answers.len(), commands.len());
+        let (args, mut outcome) = ([Bytes::from(vec![b'x'; 1 << 20])], ForwardOutcome::default());
+        let commands = [&args[..]; 100];
+        let requests = connection.round_trip(("0", false), &commands, &mut outcome);
+        assert!(timeout(Duration::from_secs(60), requests).await.unwrap().is_some());
+        assert_eq!(outcome.replies.len(), commands.len());
     }
 
     #[test]
-    fn an_answer_ends_where_its_last_part_does() {
-        let answers = [
+    fn finds_reply_boundary_for_each_resp_type() {
+        let replies = [
             &b"+OK\r\n"[..],
             b"-ERR no\r\n",
             b":41\r\n",
@@ -370,16 +380,16 @@ mod tests {
             b"*3\r\n$1\r\na\r\n*2\r\n:1\r\n$-1\r\n+x\r\n",
             b"%1\r\n+server\r\n$5\r\nredis\r\n",
         ];
-        for answer in answers {
-            let with_next = [answer, b"+next\r\n"].concat();
+        for reply in replies {
+            let with_next = [reply, b"+next\r\n"].concat();
             assert_eq!(
-                end_of_first(&with_next),
-                Some(answer.len()),
+                first_reply_len(&with_next),
+                Some(reply.len()),
                 "{}",
-                answer.escape_ascii()
+                reply.escape_ascii()
             );
-            for cut in 0..answer.len() {
-                assert_eq!(end_of_first(&answer[..cut]), None, "{}", answer[..cut].escape_ascii());
+            for cut in 0..reply.len() {
+                assert_eq!(first_reply_len(&reply[..cut]), None, "{}", reply[..cut].escape_ascii());
             }
         }
     }

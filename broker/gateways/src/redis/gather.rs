@@ -9,7 +9,7 @@ use tables::{Keys, PartitionSet, Preference, Route};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
 use super::forward::PART;
-use super::keyspace::{MAX_KEYS, Query, TOO_MANY_BYTES, TOO_MANY_KEYS, halt};
+use super::keyspace::{MAX_KEYS, Query, TOO_MANY_BYTES, TOO_MANY_KEYS, to_halt};
 use super::number;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
@@ -17,60 +17,62 @@ use super::runner::Runner;
 use crate::service::Retry;
 
 impl Runner {
-    pub(super) fn must_gather(&self, kind: KeyspaceCommand, words: &[Bytes]) -> bool {
+    pub(super) fn must_gather(&self, kind: KeyspaceCommand, args: &[Bytes]) -> bool {
         let (tables, name) = (&self.inner.tables, self.session.topic.name());
-        if self.session.is_forwarded || !tables.can_gather() || !self.inner.authorizer.exists(name) {
+        if self.session.is_forwarded || !tables.can_gather() || !self.inner.authorizer.topic_exists(name) {
             return false;
         }
         let continues_elsewhere =
             |cursor| tables.read_at(name) != Route::Here || !Keys::continues_on(cursor, self.inner.node.meta().node_id);
-        tables.is_scattered(name) || scan_cursor(kind, words).is_some_and(continues_elsewhere)
+        tables.is_scattered(name) || scan_cursor(kind, args).is_some_and(continues_elsewhere)
     }
 
-    pub(super) async fn gather(&mut self, kind: KeyspaceCommand, words: &[Bytes], out: &mut Replies) {
-        match self.merge_parts(kind, words, out).await {
+    pub(super) async fn gather(&mut self, kind: KeyspaceCommand, args: &[Bytes], out: &mut Replies) {
+        match self.merge_parts(kind, args, out).await {
             Ok(()) => {}
             Err(Halt::Error(error)) => out.error(&error),
             Err(Halt::Pause(_)) => out.error("ERR the table is unavailable; retry the command"),
         }
     }
 
-    async fn merge_parts(&mut self, kind: KeyspaceCommand, words: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
-        Query::parse(kind, words)?;
+    async fn merge_parts(&mut self, kind: KeyspaceCommand, args: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
+        Query::parse(kind, args)?;
         if kind == KeyspaceCommand::Scan {
-            self.ask_parts(kind, words, out)
+            self.query_partitions(kind, args, out)
                 .await?
                 .iter()
                 .for_each(|page| out.append(page));
             return Ok(());
         }
-        let sizes = self.ask_parts(KeyspaceCommand::Size, &["DBSIZE".into()], out).await?;
+        let sizes = self
+            .query_partitions(KeyspaceCommand::Size, &["DBSIZE".into()], out)
+            .await?;
         let (size, _) = sum_of_first_lines(&sizes)?;
         if kind == KeyspaceCommand::Size {
             out.number(size);
             return Ok(());
         }
         if size > MAX_KEYS as i64 {
-            return Err(halt(Error::invalid(TOO_MANY_KEYS)));
+            return Err(to_halt(Error::invalid(TOO_MANY_KEYS)));
         }
-        let arrays = self.ask_parts(kind, words, out).await?;
+        let arrays = self.query_partitions(kind, args, out).await?;
         let (count, keys) = sum_of_first_lines(&arrays)?;
         if keys.iter().map(|keys| keys.len()).sum::<usize>() > MAX_BYTES {
-            return Err(halt(Error::invalid(TOO_MANY_BYTES)));
+            return Err(to_halt(Error::invalid(TOO_MANY_BYTES)));
         }
         out.array(count as usize);
         keys.into_iter().for_each(|keys| out.append(keys));
         Ok(())
     }
 
-    /// The replies for all partitions, or for that of a cursor.
-    async fn ask_parts(
+    /// Collects the replies for all partitions, or for a `SCAN` cursor's partition.
+    async fn query_partitions(
         &mut self,
         kind: KeyspaceCommand,
-        words: &[Bytes],
+        args: &[Bytes],
         out: &mut Replies,
     ) -> Result<Vec<Bytes>, Halt> {
-        let (inner, cursor) = (self.inner.clone(), scan_cursor(kind, words));
+        let (inner, cursor) = (self.inner.clone(), scan_cursor(kind, args));
         let own = inner.node.meta().node_id;
         let mut nodes = [own].into_iter().chain(inner.node.peers().connected());
         let preferred = cursor.and_then(|cursor| nodes.find(|node| Keys::continues_on(cursor, *node)));
@@ -83,25 +85,25 @@ impl Runner {
         if let Some(cursor) = cursor {
             cover = cover.only(Keys::partition(cursor));
         }
-        let (mut replies, mut retry, mut refusal) = (Vec::new(), Retry::start(), None);
+        let (mut replies, mut retry, mut failure) = (Vec::new(), Retry::start(), None);
         loop {
             let shares = match inner.tables.assign(&mut cover) {
                 Ok(shares) => shares,
-                Err(_) if refusal.is_none() && retry.again(true).await => continue,
-                Err(reason) => return Err(refusal.unwrap_or_else(|| halt(Error::Unavailable(reason)))),
+                Err(_) if failure.is_none() && retry.back_off(true).await => continue,
+                Err(reason) => return Err(failure.unwrap_or_else(|| to_halt(Error::Unavailable(reason)))),
             };
             for (node, set) in shares {
                 let reply = if node == own {
-                    self.run_part(kind, words, set.clone()).await
+                    self.run_part(kind, args, set.clone()).await
                 } else {
-                    let part = [&[Bytes::from_static(PART), set.to_string().into()], words].concat();
-                    self.ask(node, &[&part], &retry, out).await.answers.pop()
+                    let part = [&[Bytes::from_static(PART), set.to_string().into()], args].concat();
+                    self.send_to_node(node, &[&part], &retry, out).await.replies.pop()
                 };
                 match reply {
                     None => cover.failed(node, &set, true),
                     Some(error) if error.starts_with(b"-") => {
                         cover.failed(node, &set, false);
-                        refusal = Some(Halt::Error(
+                        failure = Some(Halt::Error(
                             String::from_utf8_lossy(error[1..].trim_ascii_end()).into_owned().into(),
                         ));
                     }
@@ -114,34 +116,34 @@ impl Runner {
             if cover.is_complete() {
                 return Ok(replies);
             }
-            if !retry.again(false).await {
+            if !retry.back_off(false).await {
                 return Err("ERR no response from the nodes that have the table; retry the command".into());
             }
         }
     }
 
-    /// Answers `WEIR.PART`.
-    pub(super) async fn serve_part(&mut self, set: &[u8], words: &[Bytes], out: &mut Replies) {
+    /// Handles `WEIR.PART`.
+    pub(super) async fn serve_part(&mut self, set: &[u8], args: &[Bytes], out: &mut Replies) {
         let set = str::from_utf8(set).ok().and_then(|set| set.parse().ok());
-        let handler = words
+        let handler = args
             .first()
-            .and_then(|_| Command::of(words).ok())
+            .and_then(|_| Command::of(args).ok())
             .map(|command| command.does);
         let (Some(set), Some(Handler::Whole(kind))) = (set, handler) else {
             return out.error("ERR invalid WEIR.PART");
         };
-        match self.run_part(kind, words, set).await {
+        match self.run_part(kind, args, set).await {
             Some(reply) => out.append(&reply),
-            None => _ = self.refuse(out),
+            None => _ = self.reject_misrouted(out),
         }
     }
 
-    /// `None` if this node lacks a replica.
-    async fn run_part(&mut self, kind: KeyspaceCommand, words: &[Bytes], set: PartitionSet) -> Option<Bytes> {
+    /// Runs the command on the partitions in `set`. Returns `None` if this node lacks a replica of one of them.
+    async fn run_part(&mut self, kind: KeyspaceCommand, args: &[Bytes], set: PartitionSet) -> Option<Bytes> {
         let (topic, mut reply) = (self.session.topic.clone().for_partitions(set, None), Replies::default());
-        match Query::parse(kind, words) {
+        match Query::parse(kind, args) {
             Err(_) => reply.error("ERR invalid WEIR.PART"),
-            Ok(query) => match query.answer(topic, &mut reply).await {
+            Ok(query) => match query.execute(topic, &mut reply).await {
                 Ok(()) => {}
                 Err(Error::Elsewhere(_)) => return None,
                 Err(error) => reply.error(&told(&error)),
@@ -151,13 +153,13 @@ impl Runner {
     }
 }
 
-fn scan_cursor(kind: KeyspaceCommand, words: &[Bytes]) -> Option<u64> {
+fn scan_cursor(kind: KeyspaceCommand, args: &[Bytes]) -> Option<u64> {
     (kind == KeyspaceCommand::Scan)
-        .then(|| Scan::read(&words[1..]).ok())?
+        .then(|| Scan::read(&args[1..]).ok())?
         .map(|scan| scan.cursor)
 }
 
-/// Adds up integers or the lengths of arrays. Also returns what follows each.
+/// Sums integer replies or array lengths. Also returns the rest of each reply.
 fn sum_of_first_lines(replies: &[Bytes]) -> Result<(i64, Vec<&[u8]>), Halt> {
     let (mut sum, mut rests) = (0, Vec::new());
     for reply in replies {

@@ -16,12 +16,12 @@ use super::commands::KeyspaceCommand;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 
-/// The largest table whose keys `KEYS` gives.
+/// `KEYS` rejects tables with more keys than this.
 pub(super) const MAX_KEYS: u64 = 100_000;
 pub(super) const TOO_MANY_KEYS: &str = "KEYS is limited to tables of up to 100000 keys; use SCAN instead";
 pub(super) const TOO_MANY_BYTES: &str = "the matching keys exceed 32 MiB; use SCAN instead";
 
-/// A command with its arguments.
+/// A parsed `DBSIZE`, `KEYS` or `SCAN` command.
 pub(super) enum Query {
     Size,
     Keys(Bytes),
@@ -29,26 +29,26 @@ pub(super) enum Query {
 }
 
 impl Query {
-    pub(super) fn parse(kind: KeyspaceCommand, words: &[Bytes]) -> Result<Self, Halt> {
+    pub(super) fn parse(kind: KeyspaceCommand, args: &[Bytes]) -> Result<Self, Halt> {
         Ok(match kind {
             KeyspaceCommand::Size => Query::Size,
-            KeyspaceCommand::Keys => Query::Keys(words[1].clone()),
-            KeyspaceCommand::Scan => Query::Scan(Scan::read(&words[1..])?),
+            KeyspaceCommand::Keys => Query::Keys(args[1].clone()),
+            KeyspaceCommand::Scan => Query::Scan(Scan::read(&args[1..])?),
         })
     }
 
-    /// Appends nothing if it fails.
-    pub(super) async fn answer(self, topic: Topic, out: &mut Replies) -> Result<()> {
+    /// Appends the reply to `out`, or nothing on error.
+    pub(super) async fn execute(self, topic: Topic, out: &mut Replies) -> Result<()> {
         let topic = topic.as_of_now().await?;
         let begin = out.len();
         let keys = match self {
             Query::Size => {
-                out.number(blocking(async move { size(&topic).await }).await? as i64);
+                out.number(blocking(async move { count_keys(&topic).await }).await? as i64);
                 return Ok(());
             }
-            Query::Keys(pattern) => blocking(async move { all(&topic, &pattern).await }).await?,
-            Query::Scan(asked) => {
-                let page = blocking(async move { scan(&topic, asked, &mut Matcher::default()).await }).await?;
+            Query::Keys(pattern) => blocking(async move { matching_keys(&topic, &pattern).await }).await?,
+            Query::Scan(request) => {
+                let page = blocking(async move { scan(&topic, request, &mut Matcher::default()).await }).await?;
                 out.array(2);
                 out.bulk(page.next.to_string().as_bytes());
                 page.keys
@@ -58,23 +58,23 @@ impl Query {
         keys.iter().for_each(|key| out.bulk(key));
         out.check_length(begin).map_err(|_| {
             out.truncate(begin);
-            refused(OUT_OF_MEMORY)
+            from_redis_error(OUT_OF_MEMORY)
         })
     }
 }
 
-pub(super) async fn run(what: KeyspaceCommand, words: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
-    Query::parse(what, words)?
-        .answer(topic.clone(), out)
+pub(super) async fn run(kind: KeyspaceCommand, args: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
+    Query::parse(kind, args)?
+        .execute(topic.clone(), out)
         .await
-        .map_err(halt)
+        .map_err(to_halt)
 }
 
 /// Lists a table's keys for commands within a batch. The function blocks, and sees all writes that were appended before its first call.
-pub(super) fn lister(inner: &Inner, table: &str) -> impl Fn(u64, usize) -> Result<Keys, Halt> {
-    let settled = OnceCell::new();
+pub(super) fn key_lister(inner: &Inner, table: &str) -> impl Fn(u64, usize) -> Result<Keys, Halt> {
+    let committed = OnceCell::new();
     move |cursor, count| {
-        let topic = settled.get_or_init(|| {
+        let topic = committed.get_or_init(|| {
             tables::block_on(async {
                 let topic = Topic::new(inner.tables.clone(), table, Values::Bytes, Vec::new());
                 topic.exists().await?;
@@ -89,8 +89,8 @@ pub(super) fn lister(inner: &Inner, table: &str) -> impl Fn(u64, usize) -> Resul
     }
 }
 
-/// A pause if the command has to be routed again.
-pub(super) fn halt(error: Error) -> Halt {
+/// Converts an error into an error reply, or into a pause if the command must be routed again.
+pub(super) fn to_halt(error: Error) -> Halt {
     match error {
         Error::Elsewhere(_) => Halt::Pause(error.into()),
         _ => Halt::Error(told(&error).into()),
@@ -98,17 +98,17 @@ pub(super) fn halt(error: Error) -> Halt {
 }
 
 /// Removes the code of a Redis error, because [`told`] adds one.
-fn refused(error: &str) -> Error {
+fn from_redis_error(error: &str) -> Error {
     Error::invalid(error.split_once(' ').map_or(error, |(_, text)| text))
 }
 
-/// Whether a table may have records that are no keys.
+/// Whether a table may contain collection records, which are not Redis keys.
 pub(super) async fn has_collections(topic: &Topic) -> Result<bool> {
     let is_plain = topic.exists().await? && topic.key_format().await?.is_plain();
     Ok(is_plain && topic.values() == Values::Bytes && topic.covers(&MARK)? && topic.has(&MARK).await?)
 }
 
-async fn size(topic: &Topic) -> Result<u64> {
+async fn count_keys(topic: &Topic) -> Result<u64> {
     if !has_collections(topic).await? {
         return topic.len().await;
     }
@@ -123,12 +123,12 @@ async fn size(topic: &Topic) -> Result<u64> {
     }
 }
 
-async fn scan(topic: &Topic, asked: Scan, matcher: &mut Matcher) -> Result<Keys> {
-    let mut page = topic.keys(asked.cursor, asked.count).await?;
+async fn scan(topic: &Topic, request: Scan, matcher: &mut Matcher) -> Result<Keys> {
+    let mut page = topic.keys(request.cursor, request.count).await?;
     let escapes = topic.values() == Values::Bytes;
     for stored in std::mem::take(&mut page.keys) {
         let fits = |key: &Bytes| {
-            asked
+            request
                 .pattern
                 .as_ref()
                 .is_none_or(|pattern| matcher.matches(pattern, key))
@@ -136,7 +136,7 @@ async fn scan(topic: &Topic, asked: Scan, matcher: &mut Matcher) -> Result<Keys>
         let Some(key) = shown(stored.clone(), escapes).filter(fits) else {
             continue;
         };
-        if let Some(wanted) = &asked.kind {
+        if let Some(wanted) = &request.kind {
             let kind = match escapes && is_head(&stored) {
                 true => topic.get(&stored).await?.map(|head| type_name(&head.value)),
                 false => Some("string"),
@@ -147,29 +147,29 @@ async fn scan(topic: &Topic, asked: Scan, matcher: &mut Matcher) -> Result<Keys>
         }
         page.keys.push(key);
     }
-    matcher.check().map_err(refused)?;
+    matcher.check().map_err(from_redis_error)?;
     Ok(page)
 }
 
-async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
-    if topic.len().await? > MAX_KEYS && size(topic).await? > MAX_KEYS {
+async fn matching_keys(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
+    if topic.len().await? > MAX_KEYS && count_keys(topic).await? > MAX_KEYS {
         return Err(Error::invalid(TOO_MANY_KEYS));
     }
     let (mut found, mut bytes, mut cursor) = (Vec::new(), 0, 0);
     let (mut matcher, charge) = (Matcher::default(), Charge::default());
     loop {
-        let asked = Scan {
+        let request = Scan {
             cursor,
             count: LARGEST_PAGE,
             pattern: Some(pattern.clone()),
             kind: None,
         };
-        let page = scan(topic, asked, &mut matcher).await?;
+        let page = scan(topic, request, &mut matcher).await?;
         bytes += page.keys.iter().map(|key| key.len() + 16).sum::<usize>();
         if bytes > MAX_BYTES {
             return Err(Error::invalid(TOO_MANY_BYTES));
         }
-        charge.resize(bytes).map_err(|_| refused(OUT_OF_MEMORY))?;
+        charge.resize(bytes).map_err(|_| from_redis_error(OUT_OF_MEMORY))?;
         found.extend(page.keys);
         if page.next == 0 {
             return Ok(found);
@@ -181,7 +181,7 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
 pub(super) async fn off_thread<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T, Halt> {
-    blocking(work).await.map_err(halt)
+    blocking(work).await.map_err(to_halt)
 }
 
 async fn blocking<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {

@@ -47,10 +47,10 @@ use weir_network::peers::Cluster;
 
 use crate::TableAuthorizer;
 
-/// The topic of database 0; the others have their number behind it.
+/// The topic of database 0. Database N uses `redis-N`.
 const TOPIC: &str = "redis";
 
-/// The door.
+/// The Redis gateway.
 pub struct Redis {
     inner: Arc<Inner>,
 }
@@ -58,36 +58,35 @@ pub struct Redis {
 struct Inner {
     tables: Arc<Tables>,
     authorizer: Arc<TableAuthorizer>,
-    /// Whether a write makes a topic that does not exist.
-    creates: bool,
-    /// The other nodes, if there are any.
+    /// Whether a write creates a missing topic.
+    auto_create: bool,
+    /// `None` on a single broker.
     cluster: Option<Arc<Cluster>>,
     node: Arc<Node>,
     subscriptions: Arc<Subscriptions>,
     waiters: Arc<Waiters>,
     priorities: priority::Priorities,
     scripts: Scripts,
-    /// For scripts that run.
     script_pool: script_pool::ScriptPool,
     sweeper: sweep::Sweeper,
-    began: Instant,
+    started_at: Instant,
     connections: AtomicUsize,
     next_id: AtomicU64,
 }
 
 impl Redis {
-    /// Serves these tables. `creates`: a write makes a topic that does not exist. `cluster`: the nodes that write what this one does not.
+    /// Creates the gateway. With `auto_create`, a write creates a missing topic. `cluster` has the nodes to forward to.
     pub fn new(
         node: Arc<Node>,
         tables: Arc<Tables>,
         authorizer: Arc<TableAuthorizer>,
-        creates: bool,
+        auto_create: bool,
         cluster: Option<Arc<Cluster>>,
     ) -> Self {
         let inner = Inner {
             tables,
             authorizer,
-            creates,
+            auto_create,
             cluster,
             node,
             subscriptions: Arc::default(),
@@ -96,7 +95,7 @@ impl Redis {
             scripts: Scripts::default(),
             script_pool: script_pool::ScriptPool::default(),
             sweeper: sweep::Sweeper::default(),
-            began: Instant::now(),
+            started_at: Instant::now(),
             connections: AtomicUsize::new(0),
             next_id: AtomicU64::new(1),
         };
@@ -125,7 +124,7 @@ impl Drop for ConnectionGuard {
 }
 
 impl Inner {
-    /// The table of a database: one with a number is Redis' own, else it is named.
+    /// Maps a database to its table: a number to `redis` or `redis-N`, anything else to the table of that name.
     fn topic(&self, database: &str) -> Topic {
         let name = match number::whole(database.as_bytes()) {
             Some(0) => TOPIC.to_owned(),
@@ -140,7 +139,7 @@ impl Inner {
             client,
             connections: self.connections.load(Relaxed),
             scripts: &self.scripts,
-            runs_for: self.began.elapsed(),
+            runs_for: self.started_at.elapsed(),
         }
     }
 }

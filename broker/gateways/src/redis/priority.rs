@@ -13,17 +13,18 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 /// A batch gets priority after conflicting for this long.
 pub(super) const STARVED_AFTER: Duration = Duration::from_millis(10);
-/// It lets the others pass after so many further conflicts, which may come from writers that the lock does not stop.
-const ATTEMPTS: u32 = 4;
+/// A batch releases the lock after this many attempts, because its conflicts may come from writers that the lock does
+/// not stop.
+const MAX_PRIORITY_ATTEMPTS: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct Priorities {
-    /// How many locks are held. Other batches read only this while it is 0.
+    /// The number of locks held. While it is 0, batches skip the lookup in `locks`.
     held: Arc<AtomicUsize>,
     locks: Mutex<HashMap<String, Weak<AsyncMutex<()>>>>,
 }
 
-/// Priority in one table, until it is dropped.
+/// Holds a table's priority lock until dropped.
 pub(super) struct Priority {
     held: Arc<AtomicUsize>,
     attempts_left: u32,
@@ -35,15 +36,15 @@ impl Priorities {
         self.held.load(Relaxed) > 0
     }
 
-    /// Waits for the batches that have priority or have asked for it.
-    pub(super) async fn give_way(&self, table: &str) {
+    /// Waits for the batches that hold or are queued for the table's priority lock.
+    pub(super) async fn wait_for_holders(&self, table: &str) {
         let lock = self.locks.lock().get(table).and_then(Weak::upgrade);
         if let Some(lock) = lock {
             drop(lock.lock().await);
         }
     }
 
-    /// The priority for a starved batch's next attempt.
+    /// Keeps or reacquires the priority lock for a starved batch's next attempt.
     pub(super) async fn renew(&self, table: &str, current: Option<Priority>) -> Priority {
         if let Some(mut current) = current.filter(|it| it.attempts_left > 0) {
             current.attempts_left -= 1;
@@ -53,7 +54,7 @@ impl Priorities {
         self.held.fetch_add(1, Relaxed);
         Priority {
             held: self.held.clone(),
-            attempts_left: ATTEMPTS - 1,
+            attempts_left: MAX_PRIORITY_ATTEMPTS - 1,
             _guard: guard,
         }
     }

@@ -33,38 +33,39 @@ use super::watched::{KeyState, WatchedKeys};
 use super::{Inner, forward, keyspace, number};
 use crate::service::Retry;
 
-/// How long anything may take. What was written by then stays.
-pub(super) const TIME_ALLOWED: Duration = crate::service::REQUEST_TIMEOUT;
-/// With so many bytes of answers, or of rows that are written, others are left for later.
-pub(super) const MUCH: usize = 1 << 20;
-/// Above the longest timeout of a blocking command.
+/// Timeout for each operation. A timeout does not roll back writes.
+pub(super) const COMMAND_TIMEOUT: Duration = crate::service::REQUEST_TIMEOUT;
+/// A batch ends once its replies or writes reach this size.
+pub(super) const MAX_BATCH_BYTES: usize = 1 << 20;
+/// An upper bound on the timeout of any blocking command.
 const MAX_BLOCK_MS: i64 = 1 << 42;
 
-/// Answers the commands of one connection.
+/// Executes the commands of one connection.
 pub(super) struct Runner {
     pub(super) inner: Arc<Inner>,
     pub(super) session: Session,
-    /// Turns that were decided on: their answers wait.
-    pub(super) settling: Vec<PendingReplies>,
-    /// A command that came later has seen what was not committed.
-    pub(super) saw_all: bool,
-    /// Rows were read of which this has to hold, in a cluster.
-    pub(super) led: Option<LedPartitions>,
-    /// Nobody knows any more which answers are true, and none is given: the connection ends, unless all can be done again.
-    lost: Option<Error>,
-    /// So many commands are done each for itself, for one of them cannot be done.
+    /// Appended batches whose replies are held back until they commit.
+    pub(super) uncommitted: Vec<PendingReplies>,
+    /// A command may have read uncommitted writes.
+    pub(super) read_uncommitted: bool,
+    /// In a cluster, the partitions that were read. Their leadership must be confirmed before replying.
+    pub(super) leadership: Option<LedPartitions>,
+    /// Set if the replies could not be confirmed and were discarded. The connection closes unless all the commands can
+    /// be retried.
+    unconfirmed: Option<Error>,
+    /// The number of upcoming commands to run one per batch, to isolate the command that failed a batch.
     pub(super) unbatched: usize,
-    /// The command that is next waits for an element.
+    /// The blocking command that the connection is waiting on.
     pub(super) waiting: Option<BlockedCommand>,
-    /// What is sent to channels once its turns are settled.
+    /// Pub/Sub messages to deliver after their batches commit.
     pub(super) published: PendingMessages,
-    /// The table that the sweeper was told of last.
-    pub(super) swept: String,
-    /// Other nodes, in a cluster.
+    /// The table last registered with the sweeper.
+    pub(super) swept_table: String,
+    /// `None` on a single broker.
     pub(super) forwarder: Option<Forwarder>,
-    /// Who has logged in last, and what they have used: for a table that is made.
-    pub(super) visitor: Option<Caller>,
-    pub(super) toll: Arc<ByteThrottle>,
+    /// The authenticated caller, for ACL checks and audit events.
+    pub(super) caller: Option<Caller>,
+    pub(super) throttle: Arc<ByteThrottle>,
     pub(super) timer: Timer,
     /// The response memory of the connection.
     pub(super) responses: Option<ResponseReservation>,
@@ -72,15 +73,15 @@ pub(super) struct Runner {
 
 /// The replies to a batch that is not committed yet.
 pub(super) struct PendingReplies {
-    pub(super) answers: Range<usize>,
+    pub(super) range: Range<usize>,
     pub(super) count: usize,
-    pub(super) settling: Settling,
-    /// The blocked clients that it has served.
+    pub(super) commit: Settling,
+    /// The blocked clients that the batch has served.
     pub(super) claims: Vec<Claim>,
 }
 
 /// Tells blocked clients the outcome of the batch that has served them.
-pub(super) fn resolve(claims: Vec<Claim>, outcome: Result<(), &Error>) {
+pub(super) fn resolve_claims(claims: Vec<Claim>, outcome: Result<(), &Error>) {
     for claim in claims {
         match outcome {
             Ok(()) => claim.deliver(),
@@ -92,108 +93,112 @@ pub(super) fn resolve(claims: Vec<Claim>, outcome: Result<(), &Error>) {
 
 /// The commands that a batch executes.
 pub(super) enum BatchInput<'c> {
-    /// Commands from this one on.
+    /// Pipelined commands, starting at this index.
     Commands(&'c Commands, usize),
-    /// A transaction.
+    /// A `MULTI`/`EXEC` transaction.
     Exec(&'c MultiQueue, &'c WatchedKeys),
 }
 
 impl Runner {
-    pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Caller>, toll: Arc<ByteThrottle>) -> Self {
+    pub(super) fn new(inner: Arc<Inner>, client: Client, caller: Option<Caller>, throttle: Arc<ByteThrottle>) -> Self {
         let topic = inner.topic(&client.database);
         let forwarder = inner.cluster.clone();
         let forwarder = forwarder.map(|cluster| Forwarder::new(cluster, inner.node.clone()));
         Runner {
             forwarder,
-            visitor,
-            toll,
+            caller,
+            throttle,
             inner,
             session: Session {
                 client,
                 topic,
                 queue: None,
                 watched: WatchedKeys::default(),
-                listener: None,
+                subscriber: None,
                 is_forwarded: false,
-                quits: false,
+                is_closing: false,
             },
-            settling: Vec::new(),
-            saw_all: false,
-            led: None,
-            lost: None,
+            uncommitted: Vec::new(),
+            read_uncommitted: false,
+            leadership: None,
+            unconfirmed: None,
             unbatched: 0,
             waiting: None,
             published: PendingMessages::default(),
-            swept: String::new(),
-            timer: Timer::new(TIME_ALLOWED),
+            swept_table: String::new(),
+            timer: Timer::new(COMMAND_TIMEOUT),
             responses: None,
         }
     }
 
-    /// Answers the commands from `first` on, until there is much to be sent. Tells which one is next.
+    /// Runs commands from `first` until the reply buffer is full or a command blocks. Returns the index of the next
+    /// command.
     pub(super) async fn run(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         let mut retry = Retry::start();
         loop {
             let mut next = first;
-            while next < commands.len() && out.len() < MUCH && !self.session.quits {
-                next += self.go_on(commands, next, out).await;
-                if self.waiting.is_some() || self.published.bytes > MUCH {
+            while next < commands.len() && out.len() < MAX_BATCH_BYTES && !self.session.is_closing {
+                next += self.dispatch(commands, next, out).await;
+                if self.waiting.is_some() || self.published.bytes > MAX_BATCH_BYTES {
                     break;
                 }
             }
-            self.settle(out).await;
-            let Some(error) = self.lost.take() else { return next };
-            if !(first..next).all(|place| is_repeatable(commands.get(place))) {
+            self.await_commits(out).await;
+            let Some(error) = self.unconfirmed.take() else {
+                return next;
+            };
+            if !(first..next).all(|index| is_retriable(commands.get(index))) {
                 return next;
             }
             out.truncate(0);
-            self.session.quits = false;
-            if !retry.again(false).await {
+            self.session.is_closing = false;
+            if !retry.back_off(false).await {
                 (first..next).for_each(|_| out.error(&told(&error)));
                 return next;
             }
         }
     }
 
-    /// Answers some commands; how many. The rarer futures are boxed, because this one is copied for every command.
-    async fn go_on(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
-        let words = commands.get(first);
+    /// Runs one or more commands and returns how many. The rarer futures are boxed, because this future is copied for
+    /// every command.
+    async fn dispatch(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
+        let args = commands.get(first);
         if self.forwarder.is_some() {
-            if let [name, key] = words
+            if let [name, key] = args
                 && name == forward::OFFSET
             {
-                Box::pin(self.tell_offset(key, out)).await;
+                Box::pin(self.serve_key_state(key, out)).await;
                 return 1;
             }
-            if let [name, set, words @ ..] = words
+            if let [name, set, args @ ..] = args
                 && name == forward::PART
                 && self.session.is_forwarded
             {
-                Box::pin(self.serve_part(set, words, out)).await;
+                Box::pin(self.serve_part(set, args, out)).await;
                 return 1;
             }
-            if let [name, ms, words @ ..] = words
+            if let [name, ms, args @ ..] = args
                 && name == forward::BLOCK
                 && self.session.is_forwarded
-                && !words.is_empty()
-                && let (Some(ms @ 0..=MAX_BLOCK_MS), Ok(command)) = (number::whole(ms), Command::of(words))
-                && patience(command, words).is_some()
+                && !args.is_empty()
+                && let (Some(ms @ 0..=MAX_BLOCK_MS), Ok(command)) = (number::whole(ms), Command::of(args))
+                && patience(command, args).is_some()
             {
-                let patience = Duration::from_millis(ms as u64);
-                return usize::from(Box::pin(self.try_waiting(command, words, patience, out)).await);
+                let timeout = Duration::from_millis(ms as u64);
+                return usize::from(Box::pin(self.run_blocking(command, args, timeout, out)).await);
             }
-            if self.is_of_nodes(words, out) {
+            if self.handle_internal_command(args, out) {
                 return 1;
             }
         }
-        let command = match Command::of(words) {
+        let command = match Command::of(args) {
             Ok(command) => command,
             Err(halt) => {
-                self.refuse_command(halt, out);
+                self.reject_command(halt, out);
                 return 1;
             }
         };
-        if self.session.listener.is_some() && !out.is_3 && self.answer_listener(command, words, out) {
+        if self.session.subscriber.is_some() && !out.is_3 && self.handle_in_subscriber_mode(command, args, out) {
             return 1;
         }
         let reads_view = self.reads_view();
@@ -201,21 +206,23 @@ impl Runner {
             && matches!(command.does, Handler::Rows(_) | Handler::Whole(_))
             && let Err(error) = Box::pin(self.check_view(commands, first)).await
         {
-            self.refuse_command(Halt::Error(told(&error).into()), out);
+            self.reject_command(Halt::Error(told(&error).into()), out);
             return 1;
         }
-        if let Some(patience) = patience(command, words)
+        if let Some(timeout) = patience(command, args)
             && self.session.queue.is_none()
             && !self.session.is_forwarded
         {
-            return usize::from(Box::pin(self.try_waiting(command, words, patience, out)).await);
+            return usize::from(Box::pin(self.run_blocking(command, args, timeout, out)).await);
         }
         let done = match (command.does, &mut self.session.queue) {
-            _ if command.is_flush() => Box::pin(self.flush(command, words, out)).await,
-            (Handler::Talk(does), None) if needs_pool(command) => Box::pin(self.run_in_pool(does, words, out)).await,
-            // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
-            (Handler::Talk(does), None) if self.forwarder.is_some() || reads_view => {
-                self.run_server_command(does, words, out);
+            _ if command.is_flush() => Box::pin(self.flush(command, args, out)).await,
+            (Handler::Talk(handler), None) if needs_pool(command) => {
+                Box::pin(self.run_in_pool(handler, args, out)).await
+            }
+            // Connection and server commands need neither routing nor a table.
+            (Handler::Talk(handler), None) if self.forwarder.is_some() || reads_view => {
+                self.run_server_command(handler, args, out);
                 return 1;
             }
             (Handler::Rows(_), None) if self.forwarder.is_some() => {
@@ -230,30 +237,30 @@ impl Runner {
                 Handler::Rows(_) | Handler::Talk(_) | Handler::Whole(_) | Handler::Flow(SessionCommand::Unwatch),
                 Some(queue),
             ) => queue
-                .push(command, words)
+                .push(command, args)
                 .map(|()| out.simple("QUEUED"))
                 .map_err(Halt::from),
             (Handler::Whole(kind), None) => {
-                self.settle(out).await;
-                if self.session.quits {
+                self.await_commits(out).await;
+                if self.session.is_closing {
                     return 1;
                 }
                 if self.forwarder.is_some() {
-                    Box::pin(self.keyspace_in_cluster(kind, words, out)).await;
+                    Box::pin(self.keyspace_in_cluster(kind, args, out)).await;
                     return 1;
                 }
-                Box::pin(keyspace::run(kind, words, &self.session.topic, out)).await
+                Box::pin(keyspace::run(kind, args, &self.session.topic, out)).await
             }
-            (Handler::Flow(flow), _) => Box::pin(self.run_session(flow, words, out)).await,
+            (Handler::Flow(flow), _) => Box::pin(self.run_session_command(flow, args, out)).await,
         };
         if done.is_err() && !matches!(command.does, Handler::Flow(_)) {
-            self.spoil();
+            self.abort_multi();
         }
-        answer(done, out);
+        reply_if_error(done, out);
         1
     }
 
-    /// Answers some commands on rows from `first` on, on this node or another; how many.
+    /// Runs key commands from `first`, locally or on another node. Returns how many were handled.
     pub(super) async fn run_on_rows(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         match self.forwarder.is_some() {
             true => self.run_in_cluster(commands, first, out).await,
@@ -261,21 +268,21 @@ impl Runner {
         }
     }
 
-    /// Answers a command that is about no rows.
-    pub(super) fn run_server_command(&mut self, does: ServerHandler, words: &[Bytes], out: &mut Replies) {
+    /// Runs a command that accesses no keys.
+    pub(super) fn run_server_command(&mut self, handler: ServerHandler, args: &[Bytes], out: &mut Replies) {
         let begin = out.len();
-        let done = does(&mut self.inner.context(&mut self.session.client), words, out);
+        let done = handler(&mut self.inner.context(&mut self.session.client), args, out);
         let done = done.and_then(|()| out.check_length(begin));
         if done.is_err() {
             out.truncate(begin);
         }
-        answer(done, out);
+        reply_if_error(done, out);
     }
 
-    /// Takes what only other nodes say; whether it was that.
-    fn is_of_nodes(&mut self, words: &[Bytes], out: &mut Replies) -> bool {
+    /// Handles the inter-node commands `WEIR.FOR`, `WEIR.AT` and `WEIR.PUBLISH`. Returns false for any other command.
+    fn handle_internal_command(&mut self, args: &[Bytes], out: &mut Replies) -> bool {
         let session = &mut self.session;
-        match words {
+        match args {
             [name, database, version] if name == forward::FOR => {
                 let database = String::from_utf8_lossy(database).into_owned();
                 session.topic = self.inner.topic(&database);
@@ -299,144 +306,147 @@ impl Runner {
         true
     }
 
-    /// Answers a command that is not done.
-    pub(super) fn refuse_command(&mut self, halt: Halt, out: &mut Replies) {
-        self.spoil();
+    /// Replies with an error instead of executing a command.
+    pub(super) fn reject_command(&mut self, halt: Halt, out: &mut Replies) {
+        self.abort_multi();
         self.waiting = None;
-        answer(Err(halt), out);
+        reply_if_error(Err(halt), out);
     }
 
-    /// A command that is wrong spoils the transaction that it was to be in.
-    pub(super) fn spoil(&mut self) {
+    /// Marks the open transaction, if any, so that `EXEC` aborts it.
+    pub(super) fn abort_multi(&mut self) {
         if let Some(queue) = &mut self.session.queue {
-            queue.is_spoilt = true;
+            queue.is_aborted = true;
         }
     }
 
-    /// Waits until no answer rests on what can still be lost. If one may be wrong the session quits, and nothing is to be answered behind
-    /// the error that stands for all then.
-    pub(super) async fn settle(&mut self, out: &mut Replies) {
-        // The last one's wait is that of all.
-        while let Some(part) = self.settling.pop() {
-            let settled = self.timer.limit(pin!(part.settling.done())).await;
-            resolve(part.claims, settled.as_ref().copied());
-            if let Err(error) = settled {
-                self.fail_replies(part.answers, part.count, &error, out);
+    /// Waits until everything that the buffered replies depend on is committed. If a read cannot be confirmed, one
+    /// error replaces all replies and the session closes; the caller must then append no further reply.
+    pub(super) async fn await_commits(&mut self, out: &mut Replies) {
+        // Newest first: waiting for the last batch covers the earlier ones.
+        while let Some(batch) = self.uncommitted.pop() {
+            let result = self.timer.limit(pin!(batch.commit.done())).await;
+            resolve_claims(batch.claims, result.as_ref().copied());
+            if let Err(error) = result {
+                self.fail_replies(batch.range, batch.count, &error, out);
             }
         }
         if self.published.bytes > 0 {
             Box::pin(self.send_published()).await;
         }
-        let mut settled = Ok(());
-        if std::mem::take(&mut self.saw_all) {
-            settled = in_time(self.session.topic.settle_all()).await;
+        let mut result = Ok(());
+        if std::mem::take(&mut self.read_uncommitted) {
+            result = with_timeout(self.session.topic.settle_all()).await;
         }
-        if let Some(led) = self.led.take()
-            && settled.is_ok()
+        if let Some(led) = self.leadership.take()
+            && result.is_ok()
         {
-            settled = in_time(led.still()).await;
+            result = with_timeout(led.still()).await;
         }
-        if let Err(error) = settled {
+        if let Err(error) = result {
             self.fail_all(error, out);
         }
     }
 
-    /// Settles commands that the gateway has issued itself, after the client's were settled. If their replies may be wrong, it returns
-    /// false and the session goes on.
-    pub(super) async fn settle_internal(&mut self, replies: &mut Replies) -> bool {
-        self.settle(replies).await;
-        let is_lost = self.lost.take().is_some();
-        self.session.quits &= !is_lost;
-        !is_lost
+    /// Like [`Self::await_commits`], for commands that the gateway issued after the client's had committed. If their
+    /// replies cannot be confirmed, returns false and keeps the session open.
+    pub(super) async fn await_internal_commits(&mut self, replies: &mut Replies) -> bool {
+        self.await_commits(replies).await;
+        let is_unconfirmed = self.unconfirmed.take().is_some();
+        self.session.is_closing &= !is_unconfirmed;
+        !is_unconfirmed
     }
 
-    /// Waits for the last batch alone, whose replies start at `begin` and whose reads are in `led`. If a change of leader has left it
-    /// without effect, its replies are removed, and it can be executed again: Redis clients do not retry errors.
-    pub(super) async fn undo_if_overruled(&mut self, begin: usize, out: &mut Replies) -> bool {
-        if let Some(part) = self.settling.pop_if(|part| part.answers.start == begin) {
-            let settled = self.timer.limit(pin!(part.settling.done())).await;
-            resolve(part.claims, settled.as_ref().copied());
-            match settled {
+    /// Waits only for the last batch, whose replies start at `begin`. If a leader change discarded it, removes its
+    /// replies and returns true, so that it can run again: Redis clients do not retry errors.
+    pub(super) async fn undo_if_leader_changed(&mut self, begin: usize, out: &mut Replies) -> bool {
+        if let Some(batch) = self.uncommitted.pop_if(|batch| batch.range.start == begin) {
+            let result = self.timer.limit(pin!(batch.commit.done())).await;
+            resolve_claims(batch.claims, result.as_ref().copied());
+            match result {
                 Ok(()) => return false,
-                Err(Error::Elsewhere(_)) => self.led = None,
+                Err(Error::Elsewhere(_)) => self.leadership = None,
                 Err(error) => {
-                    self.fail_replies(part.answers, part.count, &error, out);
+                    self.fail_replies(batch.range, batch.count, &error, out);
                     return false;
                 }
             }
         } else {
-            let Some(led) = self.led.take() else { return false };
-            match in_time(led.still()).await {
+            let Some(led) = self.leadership.take() else {
+                return false;
+            };
+            match with_timeout(led.still()).await {
                 Ok(()) => return false,
                 Err(Error::Elsewhere(_)) => {}
                 Err(error) => {
-                    Box::pin(self.settle(out)).await;
+                    Box::pin(self.await_commits(out)).await;
                     self.fail_all(error, out);
                     return false;
                 }
             }
         }
-        self.published.forget(begin);
+        self.published.discard(begin);
         out.truncate(begin);
         true
     }
 
     fn fail_replies(&mut self, replies: Range<usize>, count: usize, error: &Error, out: &mut Replies) {
-        let told = match error {
-            // Another leader has overruled it: it says that it was not done.
+        let message = match error {
+            // A new leader discarded the batch, so it is known not to have been applied.
             Error::Elsewhere(_) => told(error),
             _ => in_doubt(error),
         };
         let mut errors = Replies::default();
-        (0..count).for_each(|_| errors.error(&told));
-        self.published.forget(replies.start);
+        (0..count).for_each(|_| errors.error(&message));
+        self.published.discard(replies.start);
         out.replace(replies, errors.bytes());
     }
 
-    /// Nobody knows which answers are true.
+    /// Replaces all replies with one error and closes the session, because any of them may be wrong.
     fn fail_all(&mut self, error: Error, out: &mut Replies) {
         out.truncate(0);
         match error {
-            // That is about what was read: what was written may have been committed before.
-            Error::Elsewhere(_) => out.error(NOT_KNOWN),
+            // The error concerns only the reads. Writes may have committed before the leader change.
+            Error::Elsewhere(_) => out.error(LEADER_CHANGED),
             _ => out.error(&in_doubt(&error)),
         }
-        self.session.quits = true;
-        self.lost = Some(error);
+        self.session.is_closing = true;
+        self.unconfirmed = Some(error);
     }
 }
 
-pub(super) const TOO_MUCH: &str = "ERR command or transaction too large: at most 16 MiB of strings and key names can be written at once, \
+pub(super) const TOO_LARGE: &str = "ERR command or transaction too large: at most 16 MiB of strings and key names can be written at once, \
      counting 128 bytes more for each key, and at most 10000 keys across partitions";
 
-pub(super) const CONTENDED: &str = "ERR too many conflicts with concurrent writes to these keys; retry the command";
+pub(super) const TOO_MANY_CONFLICTS: &str =
+    "ERR too many conflicts with concurrent writes to these keys; retry the command";
 
-const NOT_KNOWN: &str = "ERR the partition leader changed before the reply was sent; the data may have been written, so check \
+const LEADER_CHANGED: &str = "ERR the partition leader changed before the reply was sent; the data may have been written, so check \
                          before retrying";
 
-/// What was appended may still be written, whatever has happened.
+/// The error message for an appended write, which may still commit.
 pub(super) fn in_doubt(error: &Error) -> String {
     told(error) + "; the data may have been written, so check before retrying"
 }
 
-/// Whether a command can be done twice as if that were once.
-fn is_repeatable(words: &[Bytes]) -> bool {
-    let only_tells =
+/// Whether running a command twice has the same effect as running it once.
+fn is_retriable(args: &[Bytes]) -> bool {
+    let is_read_only =
         |command: &Command| matches!(command.does, Handler::Talk(_)) || command.flags.contains(&"readonly");
-    // Nodes say whose commands follow before all others.
-    words[0] == forward::FOR || Command::of(words).is_ok_and(only_tells)
+    // Forwarded commands are preceded by `WEIR.FOR`, which is idempotent.
+    args[0] == forward::FOR || Command::of(args).is_ok_and(is_read_only)
 }
 
-fn answer(done: Result<(), Halt>, out: &mut Replies) {
-    match done {
+fn reply_if_error(result: Result<(), Halt>, out: &mut Replies) {
+    match result {
         Ok(()) => {}
         Err(Halt::Error(error)) => out.error(&error),
         Err(Halt::Pause(_)) => out.error("ERR the table is unavailable; retry the command"),
     }
 }
 
-pub(super) async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::time::timeout(TIME_ALLOWED, work)
+pub(super) async fn with_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::time::timeout(COMMAND_TIMEOUT, work)
         .await
         .unwrap_or(Err(Error::Timeout))
 }

@@ -12,13 +12,13 @@ use super::rows::Done;
 use super::runner::{BatchInput, Runner};
 use super::server_commands::Client;
 use crate::authorizer::Permission;
-use crate::service::acquire_with_room;
+use crate::service::acquire_with_memory;
 
 /// Permits for concurrent scripts: one per core, and at least two. Read-only users have a separate set of the same size, so they cannot
 /// delay scripts that write.
 pub(super) struct ScriptPool {
-    of_writers: Arc<Semaphore>,
-    of_readers: Arc<Semaphore>,
+    writer_permits: Arc<Semaphore>,
+    reader_permits: Arc<Semaphore>,
 }
 
 impl Default for ScriptPool {
@@ -26,8 +26,8 @@ impl Default for ScriptPool {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let script_pool = || Arc::new(Semaphore::new(cores.max(2)));
         ScriptPool {
-            of_writers: script_pool(),
-            of_readers: script_pool(),
+            writer_permits: script_pool(),
+            reader_permits: script_pool(),
         }
     }
 }
@@ -42,7 +42,7 @@ pub(super) fn needs_pool(command: &Command) -> bool {
 }
 
 impl BatchInput<'_> {
-    /// Whether the first command, or any command of a transaction, passes a test.
+    /// Whether the first command, or any command of a transaction, satisfies `test`.
     pub(super) fn any(&self, test: impl Fn(&Command) -> bool) -> bool {
         match self {
             BatchInput::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(test),
@@ -52,7 +52,8 @@ impl BatchInput<'_> {
 }
 
 impl Runner {
-    /// Has work done on another thread once there is a place, and puts its answers behind the others. `writes`: it takes the right to.
+    /// Waits for a permit, runs `work` on a blocking thread, and appends its replies to `out`. `writes` says whether
+    /// the command requires write permission.
     pub(super) async fn run_in_script_pool<T: Send + 'static>(
         &mut self,
         writes: bool,
@@ -60,49 +61,49 @@ impl Runner {
         work: impl FnOnce(&Inner, &mut Client, &mut Replies) -> T + Send + 'static,
     ) -> T {
         let (inner, mut client) = (self.inner.clone(), self.session.client.clone());
-        let mut answers = Replies::default();
-        answers.is_3 = out.is_3;
-        let place = acquire_with_room(&self.script_pool(writes), self.responses.as_ref()).await;
-        let working = tokio::task::spawn_blocking(move || {
-            let done = work(&inner, &mut client, &mut answers);
-            drop(place);
-            (done, client, answers)
+        let mut replies = Replies::default();
+        replies.is_3 = out.is_3;
+        let permit = acquire_with_memory(&self.script_permits(writes), self.responses.as_ref()).await;
+        let task = tokio::task::spawn_blocking(move || {
+            let done = work(&inner, &mut client, &mut replies);
+            drop(permit);
+            (done, client, replies)
         });
-        match working.await {
-            Ok((done, client, answers)) => {
+        match task.await {
+            Ok((done, client, replies)) => {
                 self.session.client = client;
-                match out.is_empty() && out.is_3 == answers.is_3 {
-                    true => *out = answers,
-                    false => out.append(answers.bytes()),
+                match out.is_empty() && out.is_3 == replies.is_3 {
+                    true => *out = replies,
+                    false => out.append(replies.bytes()),
                 }
                 done
             }
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The runtime ends, and this task with it.
+            // The runtime is shutting down and will drop this task.
             Err(_) => std::future::pending().await,
         }
     }
 
-    fn script_pool(&self, writes: bool) -> Arc<Semaphore> {
+    fn script_permits(&self, writes: bool) -> Arc<Semaphore> {
         let (authorizer, script_pool) = (&self.inner.authorizer, &self.inner.script_pool);
-        let only_reads = match self.visitor.as_ref().filter(|visitor| authorizer.restricts(visitor)) {
-            Some(visitor) => {
-                (authorizer.of_table(visitor, Permission::Write, self.session.topic.name(), false)).is_err()
+        let is_read_only = match self.caller.as_ref().filter(|caller| authorizer.acls_apply_to(caller)) {
+            Some(caller) => {
+                (authorizer.check_table(caller, Permission::Write, self.session.topic.name(), false)).is_err()
             }
-            // Another node does not say for whom it asks.
+            // A forwarded command carries no user, so the command's own flag decides.
             None => self.session.is_forwarded && !writes,
         };
-        match only_reads {
-            true => script_pool.of_readers.clone(),
-            false => script_pool.of_writers.clone(),
+        match is_read_only {
+            true => script_pool.reader_permits.clone(),
+            false => script_pool.writer_permits.clone(),
         }
     }
 
-    /// Answers `SCRIPT`.
-    pub(super) async fn run_in_pool(&mut self, does: ServerHandler, words: &[Bytes], out: &mut Replies) -> Done {
-        let words = words.to_vec();
+    /// Runs a slow server command, such as `SCRIPT`, in the script pool.
+    pub(super) async fn run_in_pool(&mut self, handler: ServerHandler, args: &[Bytes], out: &mut Replies) -> Done {
+        let args = args.to_vec();
         self.run_in_script_pool(false, out, move |inner, client, out| {
-            does(&mut inner.context(client), &words, out)
+            handler(&mut inner.context(client), &args, out)
         })
         .await
     }

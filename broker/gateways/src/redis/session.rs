@@ -1,4 +1,4 @@
-//! What a connection remembers between its commands.
+//! Per-connection state that persists between commands.
 
 use bytes::Bytes;
 use redis_commands::subscriptions::Listener;
@@ -8,25 +8,24 @@ use super::commands::Command;
 use super::server_commands::Client;
 use super::watched::WatchedKeys;
 
-/// Commands that a transaction has at most, and their bytes.
+/// Maximum commands in one `MULTI` transaction.
 const MAX_QUEUED: usize = 100_000;
 const MAX_QUEUED_BYTES: usize = tables::MAX_BYTES_TOGETHER;
-/// What a word takes beside its bytes.
-const FRAME: usize = 64;
+/// Bytes charged per argument in addition to its length.
+const ARG_OVERHEAD: usize = 64;
 
-/// A connection's state.
 pub(super) struct Session {
     pub(super) client: Client,
     pub(super) topic: Topic,
     /// Commands since `MULTI`.
     pub(super) queue: Option<MultiQueue>,
     pub(super) watched: WatchedKeys,
-    /// Its channels, while it has any.
-    pub(super) listener: Option<Listener>,
-    /// Another node asks for its clients. What is not to be done here is not passed on again.
+    /// The Pub/Sub subscriptions, if there are any.
+    pub(super) subscriber: Option<Listener>,
+    /// The peer is another node, forwarding for its client. Its commands are never forwarded again.
     pub(super) is_forwarded: bool,
-    /// It ends once this is answered.
-    pub(super) quits: bool,
+    /// The connection closes after the buffered replies are sent.
+    pub(super) is_closing: bool,
 }
 
 /// The commands queued between `MULTI` and `EXEC`.
@@ -34,20 +33,20 @@ pub(super) struct Session {
 pub(super) struct MultiQueue {
     pub(super) commands: Vec<(&'static Command, Vec<Bytes>)>,
     pub(super) bytes: usize,
-    /// One was wrong: nothing will be done.
-    pub(super) is_spoilt: bool,
+    /// A command was rejected while queuing, so `EXEC` will abort.
+    pub(super) is_aborted: bool,
 }
 
 impl MultiQueue {
-    /// Adds one, copied: the buffer that it came in is needed for others.
-    pub(super) fn push(&mut self, command: &'static Command, words: &[Bytes]) -> Result<(), &'static str> {
-        let bytes: usize = words.iter().map(|word| word.len() + FRAME).sum();
+    /// Queues a copy of a command, so that the read buffer can be reused.
+    pub(super) fn push(&mut self, command: &'static Command, args: &[Bytes]) -> Result<(), &'static str> {
+        let bytes: usize = args.iter().map(|arg| arg.len() + ARG_OVERHEAD).sum();
         if self.commands.len() == MAX_QUEUED || self.bytes + bytes > MAX_QUEUED_BYTES {
             return Err("ERR transaction too large: the limit is 100000 commands and 16 MiB");
         }
         self.bytes += bytes;
-        let words = words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
-        self.commands.push((command, words));
+        let args = args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect();
+        self.commands.push((command, args));
         Ok(())
     }
 }

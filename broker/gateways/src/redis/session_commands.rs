@@ -7,17 +7,16 @@ use weir_network::audit::Ending;
 use super::commands::SessionCommand;
 use super::reply::Replies;
 use super::rows::{Halt, told};
-use super::runner::{BatchInput, Runner, in_time};
+use super::runner::{BatchInput, Runner, with_timeout};
 use super::server_commands::{self, Client};
 use super::session::MultiQueue;
 use super::watched::WatchedKeys;
 
 impl Runner {
-    /// Does one of them.
-    pub(super) async fn run_session(
+    pub(super) async fn run_session_command(
         &mut self,
         flow: SessionCommand,
-        words: &[Bytes],
+        args: &[Bytes],
         out: &mut Replies,
     ) -> Result<(), Halt> {
         let session = &mut self.session;
@@ -27,7 +26,7 @@ impl Runner {
             (SessionCommand::Discard, None) => return Err("ERR DISCARD without MULTI".into()),
             (SessionCommand::Exec, Some(queue)) => {
                 let watched = std::mem::take(&mut session.watched);
-                if queue.is_spoilt {
+                if queue.is_aborted {
                     return Err("EXECABORT Transaction discarded because of previous errors.".into());
                 }
                 if watched.is_incomplete {
@@ -46,26 +45,26 @@ impl Runner {
                 return Ok(());
             }
             (SessionCommand::Discard, Some(_)) => session.watched = WatchedKeys::default(),
-            (SessionCommand::Quit, _) => session.quits = true,
+            (SessionCommand::Quit, _) => session.is_closing = true,
             (SessionCommand::Reset, _) => {
-                self.settle(out).await;
-                if self.session.quits {
+                self.await_commits(out).await;
+                if self.session.is_closing {
                     return Ok(());
                 }
                 let Client { id, address, .. } = self.session.client;
                 let client = Client::new(id, address, "0".to_owned());
-                self.session = Runner::new(self.inner.clone(), client, None, self.toll.clone()).session;
+                self.session = Runner::new(self.inner.clone(), client, None, self.throttle.clone()).session;
                 out.is_3 = false;
                 out.simple("RESET");
                 return Ok(());
             }
-            (flow, Some(queue)) => {
+            (command, Some(queue)) => {
                 session.queue = Some(queue);
-                return Err(match flow {
+                return Err(match command {
                     SessionCommand::Multi => "ERR MULTI calls can not be nested",
                     SessionCommand::Watch => "ERR WATCH inside MULTI is not allowed",
                     _ => {
-                        self.spoil();
+                        self.abort_multi();
                         "ERR Command not allowed inside a transaction"
                     }
                 }
@@ -73,42 +72,43 @@ impl Runner {
             }
             (SessionCommand::Unwatch, None) => session.watched = WatchedKeys::default(),
             (SessionCommand::Watch, None) => {
-                // The client's earlier writes are no changes after WATCH, and in a cluster only their leader knows them yet.
-                self.settle(out).await;
-                if self.session.quits {
+                // Earlier writes must commit first: they must not count as changes after WATCH, and until then only
+                // their leader sees them.
+                self.await_commits(out).await;
+                if self.session.is_closing {
                     return Ok(());
                 }
                 let watched = match self.forwarder.is_some() {
-                    true => self.watch_in_cluster(&words[1..], out).await,
-                    false => self.watch(&words[1..]).await,
+                    true => self.watch_in_cluster(&args[1..], out).await,
+                    false => self.watch(&args[1..]).await,
                 };
                 self.session.watched.is_incomplete |= watched.is_err();
                 watched?;
             }
-            (SessionCommand::Subscribe(source), None) => return self.subscribe(source, words, out),
+            (SessionCommand::Subscribe(source), None) => return self.subscribe(source, args, out),
             (SessionCommand::Unsubscribe(source), None) => {
-                self.unsubscribe(source, words, out);
+                self.unsubscribe(source, args, out);
                 return Ok(());
             }
-            (SessionCommand::Select, None) if session.listener.is_some() => {
+            (SessionCommand::Select, None) if session.subscriber.is_some() => {
                 return Err("ERR channels are per database; unsubscribe before SELECT".into());
             }
             (SessionCommand::Select, None) => {
-                self.settle(out).await;
-                if self.session.quits {
+                self.await_commits(out).await;
+                if self.session.is_closing {
                     return Ok(());
                 }
-                self.select(&words[1]).await?;
+                self.select(&args[1]).await?;
             }
             (SessionCommand::Hello, None) => {
-                return server_commands::hello(&mut self.inner.context(&mut session.client), words, out);
+                return server_commands::hello(&mut self.inner.context(&mut session.client), args, out);
             }
         }
         out.ok();
         Ok(())
     }
 
-    /// Goes to another table: by a number that of Redis' databases, else by the name of its topic.
+    /// Switches to another table, given as a Redis database number or a topic name.
     async fn select(&mut self, database: &[u8]) -> Result<(), Halt> {
         let name = String::from_utf8_lossy(database).into_owned();
         let number = super::number::whole(database);
@@ -116,8 +116,8 @@ impl Runner {
             return Err("ERR DB index is out of range".into());
         }
         let topic = self.inner.topic(&name);
-        match in_time(topic.exists()).await {
-            // `Elsewhere`: it exists, on other nodes.
+        match with_timeout(topic.exists()).await {
+            // `Elsewhere` means that the table exists on other nodes.
             Ok(_) | Err(Error::Elsewhere(_)) => {}
             Err(error) => return Err(Halt::Error(told(&error).into())),
         }

@@ -5,32 +5,32 @@ use model::{Error, Result};
 use redis_commands::staging::Staged;
 use tables::{BatchPause, CommandBatch, Settling, Topic};
 
-use super::runner::in_time;
+use super::runner::with_timeout;
 
 /// After this time the sweeper removes what an interrupted command has staged.
-const HOLD_MS: i64 = 10 * 60 * 1_000;
+const HOLD_TTL_MS: i64 = 10 * 60 * 1_000;
 /// Bytes of one batch of staged records.
 const BATCH_BYTES: usize = 2 << 20;
 
 /// Writes the staged records and then the batch. Returns `None` after a conflict, as [`CommandBatch::decide`] does.
-pub(super) async fn commit(topic: &Topic, mut turn: CommandBatch, staged: Staged) -> Result<Option<Settling>> {
+pub(super) async fn commit(topic: &Topic, mut batch: CommandBatch, staged: Staged) -> Result<Option<Settling>> {
     let Staged { owners, records } = staged;
     let holds: Vec<_> = owners.iter().map(|(key, _)| (key.clone(), Some(key.clone()))).collect();
-    write_all(topic, holds, Some(turn.now_ms() + HOLD_MS)).await?;
+    write_all(topic, holds, Some(batch.now_ms() + HOLD_TTL_MS)).await?;
     let mut is_held = true;
     for (key, head) in &owners {
-        match turn.get_to_write(key) {
-            Ok(Some(_)) => turn.write(key, Some(head.clone()), None).map_err(error)?,
+        match batch.get_to_write(key) {
+            Ok(Some(_)) => batch.write(key, Some(head.clone()), None).map_err(pause_to_error)?,
             Ok(None) | Err(BatchPause::Cold) => is_held = false,
-            Err(pause) => return Err(error(pause)),
+            Err(pause) => return Err(pause_to_error(pause)),
         }
     }
     if is_held {
         let records: Vec<_> = records.into_iter().map(|(key, value)| (key, Some(value))).collect();
         write_all(topic, records, None).await?;
         // After an error the batch may have been committed, so the holds are left to expire.
-        if let Some(settling) = in_time(turn.decide()).await? {
-            return Ok(Some(settling));
+        if let Some(pending) = with_timeout(batch.decide()).await? {
+            return Ok(Some(pending));
         }
     }
     let released: Vec<_> = owners.into_iter().map(|(key, _)| (key, None)).collect();
@@ -39,22 +39,22 @@ pub(super) async fn commit(topic: &Topic, mut turn: CommandBatch, staged: Staged
 }
 
 /// Waits for each batch to be committed: a change of leader must not lose one while a later one succeeds.
-async fn write_all(topic: &Topic, records: Vec<(Bytes, Option<Bytes>)>, ends_ms: Option<i64>) -> Result<()> {
+async fn write_all(topic: &Topic, records: Vec<(Bytes, Option<Bytes>)>, expires_ms: Option<i64>) -> Result<()> {
     let mut records = records.into_iter().peekable();
     while records.peek().is_some() {
-        let mut turn = in_time(topic.turn(false, false)).await?;
-        while turn.bytes() < BATCH_BYTES
+        let mut batch = with_timeout(topic.turn(false, false)).await?;
+        while batch.bytes() < BATCH_BYTES
             && let Some((key, value)) = records.next()
         {
-            turn.write(&key, value, ends_ms).map_err(error)?;
+            batch.write(&key, value, expires_ms).map_err(pause_to_error)?;
         }
-        let settling = in_time(turn.decide()).await?;
-        in_time(settling.expect("a batch without reads has no conflict").done()).await?;
+        let pending = with_timeout(batch.decide()).await?;
+        with_timeout(pending.expect("a batch without reads has no conflict").done()).await?;
     }
     Ok(())
 }
 
-fn error(pause: BatchPause) -> Error {
+fn pause_to_error(pause: BatchPause) -> Error {
     match pause {
         BatchPause::Refused(error) => error,
         _ => Error::invalid("the command's records do not fit into a batch"),

@@ -1,7 +1,7 @@
-//! Deletes the records that large collections have left behind when they were deleted or trimmed, and all that have ended.
+//! The sweeper: deletes the records left behind by deleted or trimmed large collections, and by expired collections.
 //!
-//! It keeps nothing on the disk: what is nobody's is seen in the table itself, so a crash or another leader loses nothing. It looks after
-//! the tables that Redis' clients have used on this node since its start, while the node leads them.
+//! It has no persistent state: orphaned records are recognizable in the table itself, so a crash or leader change loses
+//! nothing. It sweeps the tables that Redis clients have used on this node since startup, while this node leads them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -17,21 +17,20 @@ use tables::{CommandBatch, Route, Topic, Values};
 use super::Inner;
 use super::keyspace::{has_collections, off_thread};
 use super::rows::{Halt, Rows};
-use super::runner::in_time;
+use super::runner::with_timeout;
 
 const LOG_TARGET: &str = "broker::doors::redis::sweep";
 
-/// So long it rests between two rounds at least, and so many times as long as it has looked.
-const REST: Duration = Duration::from_secs(1);
-const RESTS_FOR_WORK: u32 = 20;
-/// A table that has as many records as after the last time is gone through only after so long.
-const ANYWAY: Duration = Duration::from_secs(600);
-/// Records that are looked at in one turn.
-const PAGE: usize = 1_000;
-/// After so many conflicts in a row, a collection's garbage is left to its writers and the next round.
+/// The pause between rounds is [`PAUSE_FACTOR`] times the last round's scan time, but at least this.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_FACTOR: u32 = 20;
+/// A table whose record count has not changed is swept again only after this long.
+const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+const RECORDS_PER_BATCH: usize = 1_000;
+/// After this many consecutive conflicts, a collection's garbage is left to its writers or the next round.
 const MAX_CONFLICTS: u32 = 5;
 
-/// The tables that are looked after. A task does so while there are any.
+/// The registered tables. A background task runs while there are any.
 #[derive(Default)]
 pub(super) struct Sweeper(Mutex<BTreeMap<String, Option<LastSweep>>>);
 
@@ -42,23 +41,28 @@ struct LastSweep {
     len: u64,
 }
 
-/// Adds a table that exists.
-pub(super) fn look_after(inner: &Arc<Inner>, table: &str) {
+/// Registers an existing table for sweeping.
+pub(super) fn register(inner: &Arc<Inner>, table: &str) {
     let mut tables = inner.sweeper.0.lock();
     if tables.is_empty() {
-        tokio::spawn(rounds(Arc::downgrade(inner)));
+        tokio::spawn(sweep_loop(Arc::downgrade(inner)));
     }
     tables.entry(table.to_owned()).or_default();
 }
 
-async fn rounds(inner: Weak<Inner>) {
-    let mut worked = Duration::ZERO;
+async fn sweep_loop(inner: Weak<Inner>) {
+    let mut scan_time = Duration::ZERO;
     loop {
-        tokio::time::sleep(REST.max(std::mem::take(&mut worked) * RESTS_FOR_WORK).min(ANYWAY)).await;
+        tokio::time::sleep(
+            MIN_PAUSE
+                .max(std::mem::take(&mut scan_time) * PAUSE_FACTOR)
+                .min(MAX_SWEEP_INTERVAL),
+        )
+        .await;
         let Some(inner) = inner.upgrade() else { return };
         let tables = inner.sweeper.0.lock().clone();
-        for (name, before) in tables {
-            match sweep(&inner, &name, before, &mut worked).await {
+        for (name, last) in tables {
+            match sweep(&inner, &name, last, &mut scan_time).await {
                 Ok(swept) => _ = inner.sweeper.0.lock().insert(name, swept),
                 Err(halt) => tracing::debug!(
                     target: LOG_TARGET,
@@ -69,19 +73,19 @@ async fn rounds(inner: Weak<Inner>) {
             }
         }
         let mut tables = inner.sweeper.0.lock();
-        tables.retain(|name, _| inner.authorizer.exists(name));
+        tables.retain(|name, _| inner.authorizer.topic_exists(name));
         if tables.is_empty() {
             return;
         }
     }
 }
 
-/// Goes through a table if that is due, and adds how long it has looked.
+/// Sweeps a table if it is due, and adds the time spent scanning to `scan_time`.
 async fn sweep(
     inner: &Arc<Inner>,
     name: &str,
-    before: Option<LastSweep>,
-    worked: &mut Duration,
+    last: Option<LastSweep>,
+    scan_time: &mut Duration,
 ) -> Result<Option<LastSweep>, Halt> {
     if inner.tables.written_at(name, b"") != Ok(Route::Here) {
         return Ok(None);
@@ -95,26 +99,26 @@ async fn sweep(
         }
     });
     let Some(mut len) = len.await? else { return Ok(None) };
-    // A large collection that is deleted leaves as many records, if as many others come.
-    if before.is_some_and(|before| before.len == len && before.at.elapsed() < ANYWAY) {
-        return Ok(before);
+    // An unchanged record count usually means no new garbage, but inserts can mask a deletion, hence the time limit.
+    if last.is_some_and(|last| last.len == len && last.at.elapsed() < MAX_SWEEP_INTERVAL) {
+        return Ok(last);
     }
     let (mut cursor, mut is_complete) = (0, true);
     loop {
-        let (begun, looking) = (Instant::now(), (inner.clone(), topic.clone()));
-        let (turn, deleted, trimmed, next) =
-            off_thread(async move { look(&looking.0, &looking.1, cursor).await }).await?;
-        *worked += begun.elapsed();
+        let (started, handles) = (Instant::now(), (inner.clone(), topic.clone()));
+        let (batch, deleted, trimmed, next) =
+            off_thread(async move { scan_page(&handles.0, &handles.1, cursor).await }).await?;
+        *scan_time += started.elapsed();
         if deleted > 0 {
-            // One was renamed meanwhile.
-            let Some(settling) = in_time(turn.decide()).await.map_err(failed)? else {
+            // Conflict: a collection was renamed concurrently. Rescans the page.
+            let Some(pending) = with_timeout(batch.decide()).await.map_err(to_halt)? else {
                 continue;
             };
-            in_time(settling.done()).await.map_err(failed)?;
+            with_timeout(pending.done()).await.map_err(to_halt)?;
             len = len.saturating_sub(deleted);
         }
         for id in trimmed {
-            is_complete &= collect(inner, &topic, id).await?;
+            is_complete &= delete_trimmed(inner, &topic, id).await?;
         }
         if next == 0 {
             return Ok(is_complete.then_some(LastSweep {
@@ -126,58 +130,58 @@ async fn sweep(
     }
 }
 
-fn failed(error: Error) -> Halt {
+fn to_halt(error: Error) -> Halt {
     Halt::from(tables::BatchPause::Refused(error))
 }
 
-/// Deletes what was trimmed off a collection. Returns whether that is complete.
-async fn collect(inner: &Arc<Inner>, topic: &Topic, id: Id) -> Result<bool, Halt> {
+/// Deletes the records trimmed off a collection. Returns whether all are gone.
+async fn delete_trimmed(inner: &Arc<Inner>, topic: &Topic, id: Id) -> Result<bool, Halt> {
     let mut conflicts = 0;
     while conflicts < MAX_CONFLICTS {
         let (inner, topic) = (inner.clone(), topic.clone());
         let collecting = off_thread(async move {
-            let mut turn = topic.turn(false, true).await?;
-            let mut rows = BatchRows::new(&mut turn, topic.name(), &inner.subscriptions, &inner.scripts);
-            let deleted = collect_garbage(&mut rows, &id, PAGE);
-            Ok((turn, deleted))
+            let mut batch = topic.turn(false, true).await?;
+            let mut rows = BatchRows::new(&mut batch, topic.name(), &inner.subscriptions, &inner.scripts);
+            let deleted = collect_garbage(&mut rows, &id, RECORDS_PER_BATCH);
+            Ok((batch, deleted))
         });
-        let settling = match collecting.await? {
+        let pending = match collecting.await? {
             (_, Ok(0)) => return Ok(true),
-            (turn, Ok(_)) => in_time(turn.decide()).await.map_err(failed)?,
-            // It has read pages of two versions of the tree.
+            (batch, Ok(_)) => with_timeout(batch.decide()).await.map_err(to_halt)?,
+            // The batch read pages from two versions of the tree, which counts as a conflict.
             (_, Err(_)) => None,
         };
-        conflicts = if settling.is_some() { 0 } else { conflicts + 1 };
-        if let Some(settling) = settling {
-            in_time(settling.done()).await.map_err(failed)?;
+        conflicts = if pending.is_some() { 0 } else { conflicts + 1 };
+        if let Some(pending) = pending {
+            with_timeout(pending.done()).await.map_err(to_halt)?;
         }
     }
     Ok(false)
 }
 
-/// A turn that deletes what is nobody's in a page of records, how many those are, the collections with garbage, and where the next page
-/// begins.
-async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(CommandBatch, u64, Vec<Id>, u64)> {
-    let page = topic.keys(cursor, PAGE).await?;
-    let mut turn = topic.turn(false, true).await?;
-    let mut rows = BatchRows::new(&mut turn, topic.name(), &inner.subscriptions, &inner.scripts);
+/// Scans one page of records. Returns a batch that deletes the orphans, their count, the collections with trimmed
+/// records, and the next cursor.
+async fn scan_page(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(CommandBatch, u64, Vec<Id>, u64)> {
+    let page = topic.keys(cursor, RECORDS_PER_BATCH).await?;
+    let mut batch = topic.turn(false, true).await?;
+    let mut rows = BatchRows::new(&mut batch, topic.name(), &inner.subscriptions, &inner.scripts);
     let failed = |halt: Halt| Error::Unavailable(format!("{halt:?}"));
-    let (mut known, mut deleted, mut trimmed) = (HashMap::new(), 0, Vec::new());
+    let (mut orphans, mut deleted, mut trimmed) = (HashMap::new(), 0, Vec::new());
     for key in &page.keys {
         let Some(id) = part_of(key) else { continue };
         let mark = rows.turn.mark();
-        let goes = match known.get(&id) {
-            Some(goes) => *goes,
+        let is_orphan = match orphans.get(&id) {
+            Some(is_orphan) => *is_orphan,
             None => is_abandoned(&mut rows, &id).map_err(failed)?,
         };
-        known.insert(id, goes);
-        match goes {
+        orphans.insert(id, is_orphan);
+        match is_orphan {
             true => rows.put(key, None, None).map_err(failed)?,
-            // Nothing rests on a collection that lives, and may be written all the time.
+            // Removes a live collection from the read set, so that writes to it cause no conflict.
             false => rows.turn.back_to(mark),
         }
-        deleted += u64::from(goes);
-        trimmed.extend((!goes && is_garbage_record(key, &id)).then_some(id));
+        deleted += u64::from(is_orphan);
+        trimmed.extend((!is_orphan && is_garbage_record(key, &id)).then_some(id));
     }
-    Ok((turn, deleted, trimmed, page.next))
+    Ok((batch, deleted, trimmed, page.next))
 }

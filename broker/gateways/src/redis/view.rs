@@ -1,4 +1,4 @@
-//! Reads of materialized views. One that is not running returns an error, not missing or outdated keys.
+//! Reads of materialized views. A view that is not running returns an error rather than missing or stale keys.
 
 use model::Result;
 use tables::{Freshness, is_view};
@@ -8,7 +8,8 @@ use super::parse::Commands;
 use super::runner::Runner;
 
 impl Runner {
-    /// Whether this node has to check a view's state. The node that forwards a command has done so.
+    /// Whether the selected table is a view whose state this node must check. For a forwarded command, the sender has
+    /// checked it.
     pub(super) fn reads_view(&self) -> bool {
         !self.session.is_forwarded && is_view(&self.inner.node.image(), self.session.topic.name())
     }

@@ -1,7 +1,7 @@
 //! `WATCH`: the state of each watched key, and whether it has changed when `EXEC` runs.
 //!
-//! A key that exists is compared by the offset of its record, within the transaction's turn. A key that does not exist has no record to
-//! compare, so the log since `WATCH` is searched for it just before that turn.
+//! An existing key is compared by its record's offset, inside the transaction's batch. A missing key has no record to
+//! compare, so just before that batch the log written since `WATCH` is searched for it.
 
 use std::collections::BTreeMap;
 
@@ -10,27 +10,28 @@ use model::{Error, Result};
 use redis_commands::layout::stored;
 use tables::{BatchPause, Route, Topic, Values};
 
-use super::batch::{head_of, read_in};
+use super::batch::{head_key, prefetch};
 use super::forward::AT;
 use super::rows::Halt;
-use super::runner::{Runner, TIME_ALLOWED, in_time};
+use super::runner::{COMMAND_TIMEOUT, Runner, with_timeout};
 
-/// Bytes of all keys that a client watches.
+/// Maximum total size of one client's watched keys.
 const MAX_WATCHED_BYTES: usize = 64 << 10;
-/// What a key takes beside its bytes.
-const FRAME: usize = 64;
+/// Bytes charged per key in addition to its length.
+const KEY_OVERHEAD: usize = 64;
 
 /// The state of a key at the time of `WATCH`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyState {
-    /// It had the record at this offset.
+    /// The key's record was at this offset.
     At(i64),
-    /// It did not exist, and its partition's log ended here. Nodes of earlier releases do not tell where.
+    /// The key did not exist. `since` is its partition's end offset at that time, which nodes of earlier releases do
+    /// not report.
     Absent { since: Option<i64> },
 }
 
 impl KeyState {
-    /// As nodes send it to each other. Earlier releases take any negative number for an absent key.
+    /// The inter-node encoding. Earlier releases treat any negative number as an absent key.
     pub(super) fn encode(self) -> i64 {
         match self {
             KeyState::At(offset) => offset,
@@ -58,21 +59,21 @@ impl KeyState {
 /// The keys that a transaction watches.
 #[derive(Clone, Default)]
 pub(super) struct WatchedKeys {
-    /// Each with its database.
+    /// Each key with its table and its state at `WATCH`.
     pub(super) keys: Vec<(Topic, Bytes, KeyState)>,
-    /// A `WATCH` has failed. A client that pipelines has sent its transaction before it learns of that.
+    /// A `WATCH` failed, so `EXEC` must abort: a pipelining client sends its transaction before it sees the error.
     pub(super) is_incomplete: bool,
     bytes: usize,
 }
 
 impl WatchedKeys {
-    pub(super) fn has(&self, topic: &Topic, key: &[u8]) -> bool {
-        let is_it = |(of, known, _): &(Topic, Bytes, _)| of.name() == topic.name() && *known == key;
-        self.keys.iter().any(is_it)
+    pub(super) fn contains(&self, topic: &Topic, key: &[u8]) -> bool {
+        let matches = |(of, known, _): &(Topic, Bytes, _)| of.name() == topic.name() && *known == key;
+        self.keys.iter().any(matches)
     }
 
     pub(super) fn push(&mut self, topic: &Topic, key: &[u8], state: KeyState) -> Result<(), &'static str> {
-        self.bytes += key.len() + FRAME;
+        self.bytes += key.len() + KEY_OVERHEAD;
         if self.bytes > MAX_WATCHED_BYTES {
             self.is_incomplete = true;
             return Err("ERR too many watched keys: the limit is 64 KiB per connection");
@@ -93,7 +94,7 @@ impl Runner {
             match self.inner.tables.written_at(topic.name(), key)? {
                 Route::Here => {
                     here.push((key.clone(), since));
-                    here.extend(head_of(key).filter(|_| has_heads).map(|head| (head, since)));
+                    here.extend(head_key(key).filter(|_| has_heads).map(|head| (head, since)));
                 }
                 Route::Node(node) => elsewhere.entry(node).or_default().push((key.clone(), *state)),
                 Route::Nowhere => return Err(no_leader()),
@@ -110,60 +111,60 @@ impl Runner {
         let topic = self.session.topic.clone();
         let reading = tokio::task::spawn_blocking(move || tables::block_on(topic.may_be_written_since(&here)));
         let failed = || Error::Unavailable("cannot check the watched keys; see the broker log".to_owned());
-        in_time(async { reading.await.unwrap_or_else(|_| Err(failed())) }).await
+        with_timeout(async { reading.await.unwrap_or_else(|_| Err(failed())) }).await
     }
 
-    /// Has another node run an empty transaction for each watched key; whether one is aborted.
+    /// Runs an empty transaction on `node` for each watched key. Returns whether any was aborted.
     async fn has_changed_at(&mut self, node: i32, keys: Vec<(Bytes, KeyState)>) -> Result<bool> {
-        let mut words = Vec::new();
+        let mut args = Vec::new();
         for (key, state) in keys {
             let at = vec![Bytes::from_static(AT), key, state.encode().to_string().into()];
-            words.extend([at, vec!["MULTI".into()], vec!["EXEC".into()]]);
+            args.extend([at, vec!["MULTI".into()], vec!["EXEC".into()]]);
         }
-        let commands: Vec<&[Bytes]> = words.iter().map(Vec::as_slice).collect();
-        let (forwarder, whose) = (
+        let commands: Vec<&[Bytes]> = args.iter().map(Vec::as_slice).collect();
+        let (forwarder, session) = (
             self.forwarder.as_mut().ok_or_else(no_leader)?,
             (&*self.session.client.database, false),
         );
-        let answers = forwarder.ask(node, whose, &commands, TIME_ALLOWED).await.answers;
-        if let Some(error) = answers.iter().find_map(|answer| answer.strip_prefix(b"-")) {
+        let replies = forwarder.send(node, session, &commands, COMMAND_TIMEOUT).await.replies;
+        if let Some(error) = replies.iter().find_map(|reply| reply.strip_prefix(b"-")) {
             let error = String::from_utf8_lossy(error.trim_ascii_end());
             return Err(Error::Unavailable(format!(
                 "node {node} could not check the watched keys: {error}"
             )));
         }
-        match answers.len() == commands.len() {
-            true => Ok(answers.iter().any(|answer| answer == "*-1\r\n")),
+        match replies.len() == commands.len() {
+            true => Ok(replies.iter().any(|reply| reply == "*-1\r\n")),
             false => Err(no_leader()),
         }
     }
 
-    /// Notes the states that keys have in this node's table. The client's earlier writes have to be committed.
+    /// Adds keys to the watch set, with their states in the local table. The client's earlier writes must be committed.
     pub(super) async fn watch(&mut self, keys: &[Bytes]) -> Result<(), Halt> {
         let topic = self.session.topic.clone();
-        let states = in_time(self.states(&topic, keys)).await;
-        for (key, state) in states.map_err(super::keyspace::halt)? {
-            if !self.session.watched.has(&topic, &key) {
+        let states = with_timeout(self.states(&topic, keys)).await;
+        for (key, state) in states.map_err(super::keyspace::to_halt)? {
+            if !self.session.watched.contains(&topic, &key) {
                 self.session.watched.push(&topic, &key, state)?;
             }
         }
         Ok(())
     }
 
-    /// Each key as it is stored, with its state.
+    /// Returns each key in its stored form, with its state.
     async fn states(&mut self, topic: &Topic, keys: &[Bytes]) -> Result<Vec<(Bytes, KeyState)>> {
         let topic = topic.clone().as_of_now().await?;
         let escapes = topic.values() == Values::Bytes;
         let keys: Vec<_> = keys.iter().map(|key| stored(key, escapes).into_owned()).collect();
-        // Before the rows are read, so that no write falls between the two.
+        // Takes the end offsets before reading the rows, so that no write in between is missed.
         let mut ends = Vec::with_capacity(keys.len());
         for key in &keys {
             ends.push(topic.visible_end(key).await?);
         }
         let offsets = match self.forwarder {
-            // A turn would need their leaders.
+            // A command batch would require this node to lead the keys' partitions.
             Some(_) => read_offsets(&topic, &keys).await?,
-            None => offsets_in_turn(&topic, &keys).await?,
+            None => read_offsets_cached(&topic, &keys).await?,
         };
         let state =
             |(offset, end): (Option<i64>, i64)| offset.map_or(KeyState::Absent { since: Some(end) }, KeyState::At);
@@ -171,32 +172,32 @@ impl Runner {
     }
 }
 
-/// The transaction is routed again.
+/// An error that causes the transaction to be routed again.
 fn no_leader() -> Error {
     Error::Elsewhere("the leader of a watched key has changed".to_owned())
 }
 
-/// For each key the offset of its string, or else of the head of its collection.
+/// For each key, the offset of its string value or of its collection's head record.
 async fn read_offsets(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>> {
-    let strings = read_in(topic, keys.to_vec()).await?;
+    let strings = prefetch(topic, keys.to_vec()).await?;
     // Only a table of one partition has collections.
     if topic.values() != Values::Bytes || topic.partitions()? > 1 || !topic.key_format().await?.is_plain() {
         return Ok(strings);
     }
-    let heads = keys.iter().map(|key| head_of(key).unwrap_or_else(|| key.clone()));
-    let heads = read_in(topic, heads.collect()).await?;
+    let heads = keys.iter().map(|key| head_key(key).unwrap_or_else(|| key.clone()));
+    let heads = prefetch(topic, heads.collect()).await?;
     Ok(std::iter::zip(strings, heads)
         .map(|(string, head)| string.or(head))
         .collect())
 }
 
-/// The same without another thread, if the rows are in memory.
-async fn offsets_in_turn(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>> {
-    let mut turn = topic.turn(false, false).await?;
-    let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
+/// Like [`read_offsets`], but avoids a thread hand-off if the rows are in memory.
+async fn read_offsets_cached(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>> {
+    let mut batch = topic.turn(false, false).await?;
+    let has_heads = batch.is_of_bytes() && batch.is_in_one_piece();
     let offset = |key: &Bytes| -> Result<_, BatchPause> {
-        let row = match (turn.get(key)?, head_of(key).filter(|_| has_heads)) {
-            (None, Some(head)) => turn.get(&head)?,
+        let row = match (batch.get(key)?, head_key(key).filter(|_| has_heads)) {
+            (None, Some(head)) => batch.get(&head)?,
             (row, _) => row,
         };
         Ok(row.map(|row| row.offset))
@@ -214,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_absent_key_is_a_negative_number_between_nodes() {
+    fn encodes_absent_keys_as_negative_numbers() {
         for (state, number) in [
             (KeyState::At(0), 0),
             (KeyState::Absent { since: None }, -1),

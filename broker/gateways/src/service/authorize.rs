@@ -13,7 +13,7 @@ use weir_network::authorization::STALE_ACLS;
 
 use super::{Outcome, RequestContext, Result, TableService};
 use crate::TableAuthorizer;
-use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission, TO_CHANGE, TO_PUT};
+use crate::authorizer::{BLIND_WRITE, CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission, READ_WRITE};
 
 /// Writes the audit events of a request when it is dropped, so that they are written even if the client disconnects.
 pub(super) struct PendingAudit<'a> {
@@ -21,7 +21,7 @@ pub(super) struct PendingAudit<'a> {
     caller: &'a Caller,
     /// Tables that did not exist and that the request may create.
     missing: Vec<&'a str>,
-    /// The table whose settings or indexes it changes, and the changes.
+    /// The table whose settings or indexes the request alters, and a description of the changes.
     altered: Option<(&'a str, String)>,
     /// The HTTP status, once it is known.
     pub(super) status: Option<u16>,
@@ -31,7 +31,10 @@ impl TableService {
     /// Whether ACLs, quotas or the audit log apply to the caller.
     pub(super) fn needs_authorization(&self, RequestContext { caller, connection, .. }: RequestContext<'_>) -> bool {
         let has_quota = || connection.is_some_and(|(_, throttle)| throttle.has_payer());
-        self.authorizer.restricts(caller) || self.authorizer.is_audited(caller) || caller.has_logged_in() || has_quota()
+        self.authorizer.acls_apply_to(caller)
+            || self.authorizer.is_audited(caller)
+            || caller.has_logged_in()
+            || has_quota()
     }
 
     pub(crate) fn authorize_cluster(&self, caller: &Caller) -> Result<()> {
@@ -46,10 +49,10 @@ impl TableService {
     ) -> Result<PendingAudit<'a>> {
         let (authorizer, caller) = (&*self.authorizer, context.caller);
         self.check_acls_current(caller)?;
-        let needs = self.needs(request)?;
+        let needs = self.required_permissions(request)?;
         for (topic, need) in &needs {
             authorizer
-                .of_table(caller, *need, topic, true)
+                .check_table(caller, *need, topic, true)
                 .map_err(ApiError::forbidden)?;
         }
         let (mut creates, mut altered) = (self.auto_create, None);
@@ -60,16 +63,16 @@ impl TableService {
                 _ => None,
             };
             if let Some(group) = group {
-                authorizer.of_group(caller, group).map_err(ApiError::forbidden)?;
+                authorizer.check_group(caller, group).map_err(ApiError::forbidden)?;
             }
             creates &= !matches!(operation, Operation::WriteRow(row) if !matches!(row.change, Change::Put(Some(_))));
             if needs.contains(&(&table.name, Permission::Configure)) {
-                altered = Some((&*table.name, changes(table, operation)));
+                altered = Some((&*table.name, describe_changes(table, operation)));
             }
         }
         let missing = needs
             .iter()
-            .filter(|(topic, need)| creates && *need == Permission::Create && !authorizer.exists(topic));
+            .filter(|(topic, need)| creates && *need == Permission::CreateIfMissing && !authorizer.topic_exists(topic));
         let missing: Vec<_> = missing.map(|(topic, _)| *topic).collect();
         if !missing.is_empty()
             && context
@@ -102,7 +105,7 @@ impl TableService {
                     "the login has expired: authenticate again",
                 )),
                 false => authorizer
-                    .of_table(&caller, Permission::Read, &topic, true)
+                    .check_table(&caller, Permission::Read, &topic, true)
                     .map_err(ApiError::forbidden),
             }
         };
@@ -121,14 +124,14 @@ impl TableService {
     }
 
     pub(super) fn check_acls_current(&self, caller: &Caller) -> Result<()> {
-        match self.authorizer.are_stale_for(caller) {
+        match self.authorizer.is_stale_for(caller) {
             true => Err(ApiError::unavailable(STALE_ACLS)),
             false => Ok(()),
         }
     }
 
-    fn needs<'r>(&self, request: &'r Request) -> Result<BTreeSet<(&'r str, Permission)>> {
-        let to_write = |is_blind| if is_blind { TO_PUT } else { TO_CHANGE };
+    fn required_permissions<'r>(&self, request: &'r Request) -> Result<BTreeSet<(&'r str, Permission)>> {
+        let to_write = |is_blind| if is_blind { BLIND_WRITE } else { READ_WRITE };
         let (table, operation) = match request {
             Request::Table(table, operation) => (table, operation),
             Request::Commit(transaction) => {
@@ -150,20 +153,21 @@ impl TableService {
                 to_write(matches!(row.change, Change::Put(_)) && row.only_if == Precondition::None)
             }
             Operation::Batch(writes) => to_write(writes.iter().all(Write::is_blind)),
-            Operation::Define => &[Permission::Describe, Permission::Create],
+            Operation::Define => &[Permission::Describe, Permission::CreateIfMissing],
             Operation::Alter(_) | Operation::DropIndex(_) => &[Permission::Configure],
         };
-        let needs = needs.iter().copied().chain(self.need_for_indexes(table)?);
+        let needs = needs.iter().copied().chain(self.index_permission(table)?);
         Ok(needs.map(|need| (&*table.name, need)).collect())
     }
 
-    /// Even a read adds the indexes that it names, also to a table that another request is creating.
-    fn need_for_indexes(&self, table: &Table) -> Result<Option<Permission>> {
+    /// The permission needed for the indexes that a request declares. Even a read creates them, including on a table
+    /// that another request is creating.
+    fn index_permission(&self, table: &Table) -> Result<Option<Permission>> {
         let wanted = Index::list(&table.indexes)?;
         Ok(
             match self.authorizer.node.image().topic(&table.name).map(|topic| topic.id) {
                 _ if wanted.is_empty() => None,
-                None => Some(Permission::Make),
+                None => Some(Permission::CreateStrict),
                 id if id == table.given.as_ref().and_then(|id| id.parse().ok()) => None,
                 Some(_) => {
                     let existing = Topic::new(self.tables.clone(), &table.name, Values::Json, Vec::new()).indexes();
@@ -178,7 +182,7 @@ impl TableService {
 }
 
 /// The detail of an `AlterTable` event.
-fn changes(table: &Table, operation: &Operation) -> String {
+fn describe_changes(table: &Table, operation: &Operation) -> String {
     let mut changes = match operation {
         Operation::Alter(settings) => settings.iter().map(|(name, value)| format!("{name}={value}")).collect(),
         Operation::DropIndex(index) => vec![format!("drop index {index}")],
@@ -192,7 +196,7 @@ impl Drop for PendingAudit<'_> {
     fn drop(&mut self) {
         let is_unknown = self.status.is_none_or(|status| status >= 500);
         for topic in &self.missing {
-            let ending = match self.authorizer.exists(topic) {
+            let ending = match self.authorizer.topic_exists(topic) {
                 true => Ending::Done,
                 false if is_unknown => Ending::Unknown,
                 false => continue,

@@ -26,7 +26,7 @@ pub(super) async fn write<'w>(topic: &Topic, writes: impl Iterator<Item = &'w Wr
                     })
                 })),
                 Err(error) if done == 0 => return Err(error),
-                // With one error for the whole request, the client would repeat the earlier writes.
+                // Per-write errors: if the whole request failed, the client would retry the earlier writes too.
                 Err(error) => results.resize(done + count, Err(error)),
             }
         } else {

@@ -9,7 +9,7 @@ use tables::{DeclaredIndexes, Topic, WriteId};
 use weir_network::table_conversion;
 
 use super::forward::HttpForm;
-use super::{Outcome, RequestContext, Result, Served, TableService, idempotency, row, stream};
+use super::{CallOutput, Outcome, RequestContext, Result, TableService, idempotency, row, stream};
 
 impl TableService {
     pub(super) async fn execute(
@@ -17,7 +17,7 @@ impl TableService {
         context: RequestContext<'_>,
         request: &Request,
         form: &HttpForm,
-    ) -> Result<Served> {
+    ) -> Result<CallOutput> {
         let (table, operation) = match request {
             Request::Table(table, operation) => (table, operation),
             Request::Commit(transaction) => {
@@ -29,25 +29,25 @@ impl TableService {
                 return Ok((Outcome::Reply(self.commit(context, transaction, id).await?), None));
             }
         };
-        let (topic, given) = self.open(table, operation)?;
+        let (topic, declared) = self.open(table, operation)?;
         let reply = match operation {
-            Operation::Search(search) => return Ok((self.search(context, topic, search, None).await?, given)),
+            Operation::Search(search) => return Ok((self.search(context, topic, search, None).await?, declared)),
             Operation::Watch(watch) => {
-                let from = self.in_time(self.groups.resume(&topic, None, watch)).await?;
-                let source = self.in_time(stream::watch(&topic, watch, &from)).await?;
+                let from = self.with_timeout(self.groups.resume(&topic, None, watch)).await?;
+                let source = self.with_timeout(stream::watch(&topic, watch, &from)).await?;
                 return Ok((stream::outcome(source, context, self.slots.clone()), None));
             }
             Operation::GetRow(key) => {
                 context.wait_for_memory().await?;
                 // Waiting for a table to open needs no thread.
-                let exists = self.in_time(topic.exists()).await?;
+                let exists = self.with_timeout(topic.exists()).await?;
                 let row = self
                     .read_by_key(context, 1, |_| row::get(topic.clone(), key.clone()))
                     .await;
                 row.map_err(|error| row::name_missing_table(error, &table.name, exists))?
             }
             Operation::Get { keys, written } => {
-                if !self.in_time(topic.exists()).await? && requires_table(context) {
+                if !self.with_timeout(topic.exists()).await? && requires_table(context) {
                     return Err(ApiError::no_table(&table.name));
                 }
                 context.wait_for_memory().await?;
@@ -58,15 +58,16 @@ impl TableService {
                 match write.change {
                     Change::Put(Some(_)) => self.check_writable(&topic).await?,
                     Change::Put(None) => {}
-                    _ => _ = self.in_time(topic.exists()).await?,
+                    _ => _ = self.with_timeout(topic.exists()).await?,
                 }
                 let once = idempotency::row(topic, write.clone(), self.idempotency_key(context)?);
                 let written = match write.change {
-                    Change::Put(_) => self.in_time(once).await,
+                    Change::Put(_) => self.with_timeout(once).await,
                     _ => self.off_thread(context, once).await,
                 };
-                written
-                    .map_err(|error| row::name_missing_table(error, &table.name, self.authorizer.exists(&table.name)))?
+                written.map_err(|error| {
+                    row::name_missing_table(error, &table.name, self.authorizer.topic_exists(&table.name))
+                })?
             }
             Operation::Batch(writes) => {
                 self.check_writable(&topic).await?;
@@ -76,13 +77,13 @@ impl TableService {
                 )
                 .await?
             }
-            Operation::Group(group, place) => {
-                self.in_time(self.groups.position(&topic, None, group, place.clone()))
+            Operation::Group(group, cursor) => {
+                self.with_timeout(self.groups.position(&topic, None, group, cursor.clone()))
                     .await?
             }
             Operation::Define => {
                 self.check_writable(&topic).await?;
-                self.in_time(topic.make()).await?;
+                self.with_timeout(topic.make()).await?;
                 Reply::Defined(
                     topic.values(),
                     topic.indexes().iter().map(ToString::to_string).collect(),
@@ -94,19 +95,19 @@ impl TableService {
                 if settings
                     .iter()
                     .any(|(name, value)| table_conversion::converts(node, &table.name, name, value))
-                    && let Some(client) = self.groups.inside.get()
+                    && let Some(client) = self.groups.client.get()
                     && let Some(problem) = table_conversion::problem(node, client, names).await
                 {
                     return Err(Error::invalid(problem).into());
                 }
-                self.in_time(topic.alter(&settings)).await?;
+                self.with_timeout(topic.alter(&settings)).await?;
                 Reply::Document(json!({ "settings": settings.len() }))
             }
             Operation::DropIndex(index) => {
-                Reply::Document(json!({ "dropped": self.in_time(topic.drop_index(&index.parse()?)).await? }))
+                Reply::Document(json!({ "dropped": self.with_timeout(topic.drop_index(&index.parse()?)).await? }))
             }
         };
-        Ok((Outcome::Reply(reply), given))
+        Ok((Outcome::Reply(reply), declared))
     }
 
     /// The table, limited to the partitions of the keys that the operation uses.
@@ -128,10 +129,10 @@ impl TableService {
             }
             _ => topic,
         };
-        let given = Arc::new(DeclaredIndexes::new(
+        let declared = Arc::new(DeclaredIndexes::new(
             table.given.as_ref().and_then(|id| id.parse().ok()),
         ));
-        Ok((topic.with_given(given.clone()), Some(given)))
+        Ok((topic.with_given(declared.clone()), Some(declared)))
     }
 
     async fn commit(
@@ -171,7 +172,7 @@ impl TableService {
 
     /// Rejects a write that would create a topic while that is disabled. Afterwards the table's value format is known.
     async fn check_writable(&self, topic: &Topic) -> Result<()> {
-        if self.in_time(topic.exists()).await? || self.auto_create {
+        if self.with_timeout(topic.exists()).await? || self.auto_create {
             return Ok(());
         }
         let message = format!(

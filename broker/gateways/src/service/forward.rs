@@ -41,16 +41,16 @@ const NOT_FORWARDED: [HeaderName; 7] = [
 
 pub(super) struct Forwarder {
     peers: Arc<InternalClient>,
-    idle: Arc<Mutex<Vec<Idle>>>,
+    idle: Arc<Mutex<Vec<IdleConnection>>>,
 }
 
-struct Idle {
+struct IdleConnection {
     node: i32,
     sender: SendRequest<Body>,
     since: Instant,
 }
 
-/// Why there is no response.
+/// A forwarded request got no response.
 pub(super) struct ForwardError {
     /// Whether the request may have arrived.
     pub(super) was_sent: bool,
@@ -59,25 +59,29 @@ pub(super) struct ForwardError {
 
 /// The HTTP form of one request. It is encoded when it is first needed, and kept for retries.
 #[derive(Default)]
-pub(super) struct HttpForm(OnceCell<Encoded>);
+pub(super) struct HttpForm(OnceCell<EncodedRequest>);
 
-pub(super) struct Encoded {
+pub(super) struct EncodedRequest {
     method: Method,
     uri: Uri,
     pub(super) body: Bytes,
 }
 
 impl HttpForm {
-    pub(super) async fn get(&self, context: RequestContext<'_>, request: &table_api::Request) -> Result<&Encoded> {
+    pub(super) async fn get(
+        &self,
+        context: RequestContext<'_>,
+        request: &table_api::Request,
+    ) -> Result<&EncodedRequest> {
         let encode = || async move {
             if let Some((head, body)) = context.original {
                 let (method, uri, body) = (head.method.clone(), head.uri.clone(), body.clone());
-                return Ok(Encoded { method, uri, body });
+                return Ok(EncodedRequest { method, uri, body });
             }
             let request = request.clone();
             let (path, body) = offload_request(request.size(), context.reservation, move || request.to_http()).await?;
             let invalid = |error| ApiError::unavailable(format!("cannot forward the request: {error}"));
-            Ok(Encoded {
+            Ok(EncodedRequest {
                 method: if body.is_some() { Method::POST } else { Method::GET },
                 uri: path.parse::<Uri>().map_err(invalid)?,
                 body: body.unwrap_or_default(),
@@ -98,20 +102,20 @@ impl Forwarder {
         &self,
         node: i32,
         context: RequestContext<'_>,
-        Encoded { method, uri, body }: &Encoded,
-        within: Duration,
+        EncodedRequest { method, uri, body }: &EncodedRequest,
+        time_limit: Duration,
     ) -> Result<Response<Body>, ForwardError> {
         let failed = |was_sent, reason: &dyn Display| ForwardError {
             was_sent,
             reason: format!("no response from node {node}: {reason}"),
         };
         loop {
-            let idle = self.idle(node);
+            let idle = self.take_idle(node);
             let is_new = idle.is_none();
             let mut sender = match idle {
                 Some(sender) => sender,
                 None => self
-                    .connect(node, within)
+                    .connect(node, time_limit)
                     .await
                     .map_err(|error| failed(false, &error))?,
             };
@@ -120,8 +124,8 @@ impl Forwarder {
             *request.headers_mut() = forwarded_headers(context.headers);
             let error = match sender.ready().await {
                 Err(error) => failed(false, &error),
-                Ok(()) => match timeout(within, sender.try_send_request(request)).await {
-                    Ok(Ok(response)) => return Ok(self.pooled(response, node, sender)),
+                Ok(()) => match timeout(time_limit, sender.try_send_request(request)).await {
+                    Ok(Ok(response)) => return Ok(self.wrap_response(response, node, sender)),
                     Ok(Err(mut error)) => failed(error.take_message().is_none(), error.error()),
                     Err(_) => failed(true, &"timed out"),
                 },
@@ -132,8 +136,8 @@ impl Forwarder {
         }
     }
 
-    async fn connect(&self, node: i32, within: Duration) -> io::Result<SendRequest<Body>> {
-        let stream = timeout(within, self.peers.reach(Some(node))).await??;
+    async fn connect(&self, node: i32, time_limit: Duration) -> io::Result<SendRequest<Body>> {
+        let stream = timeout(time_limit, self.peers.reach(Some(node))).await??;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         let peers = self.peers.clone();
         tokio::spawn(async move {
@@ -142,7 +146,7 @@ impl Forwarder {
         Ok(sender)
     }
 
-    fn pooled(&self, mut response: Response<Incoming>, node: i32, sender: SendRequest<Body>) -> Response<Body> {
+    fn wrap_response(&self, mut response: Response<Incoming>, node: i32, sender: SendRequest<Body>) -> Response<Body> {
         response.headers_mut().remove(header::CONNECTION);
         response.headers_mut().remove(header::TRANSFER_ENCODING);
         response.map(|body| {
@@ -155,11 +159,11 @@ impl Forwarder {
         })
     }
 
-    fn idle(&self, node: i32) -> Option<SendRequest<Body>> {
+    fn take_idle(&self, node: i32) -> Option<SendRequest<Body>> {
         let mut idle = self.idle.lock();
         idle.retain(|idle| idle.since.elapsed() < MAX_IDLE && !idle.sender.is_closed());
-        let place = idle.iter().rposition(|idle| idle.node == node)?;
-        Some(idle.swap_remove(place).sender)
+        let index = idle.iter().rposition(|idle| idle.node == node)?;
+        Some(idle.swap_remove(index).sender)
     }
 }
 
@@ -176,7 +180,7 @@ struct PooledBody {
     body: Incoming,
     has_ended: bool,
     connection: Option<(i32, SendRequest<Body>)>,
-    idle: Arc<Mutex<Vec<Idle>>>,
+    idle: Arc<Mutex<Vec<IdleConnection>>>,
 }
 
 impl HttpBody for PooledBody {
@@ -204,7 +208,7 @@ impl Drop for PooledBody {
             && (self.has_ended || self.body.is_end_stream())
         {
             let since = Instant::now();
-            self.idle.lock().push(Idle { node, sender, since });
+            self.idle.lock().push(IdleConnection { node, sender, since });
         }
     }
 }
@@ -214,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_about_one_connection_is_not_passed_on() {
+    fn strips_hop_by_hop_headers() {
         let mut headers = HeaderMap::new();
         headers.insert(header::IF_MATCH, HeaderValue::from_static("\"0:41\""));
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from_static("7"));

@@ -1,7 +1,7 @@
 //! Watch groups. A group's position is stored as the offsets and offset metadata of the consumer group of the same name, so Kafka's
 //! tools show its lag, reset it and delete it.
 //!
-//! The coordinator is called with a node's permissions: the request has been authorized for the group before.
+//! The coordinator is called with a node's permissions, because the request has already been authorized for the group.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,28 +20,27 @@ use weir_network::internal_client::InternalClient;
 
 use super::gather::Gather;
 
-/// How long to look for the coordinator; less than the request timeout.
+/// Timeout for finding the coordinator. Shorter than the request timeout.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_CONCURRENT: usize = 64;
 
 /// A client of the group coordinators, which connects on first use.
 pub(crate) struct WatchGroups {
-    pub(crate) inside: OnceLock<Arc<InternalClient>>,
+    pub(crate) client: OnceLock<Arc<InternalClient>>,
     kafka: OnceCell<Arc<Cluster>>,
     permits: Arc<Semaphore>,
 }
 
-/// What a group has committed.
-enum Stored {
-    Place(WatchPlace),
-    /// By partition. A tool has moved the group, or a consumer has had it before.
+enum CommittedPosition {
+    Cursor(WatchPlace),
+    /// Plain offsets by partition, committed by an offset reset or by a Kafka consumer.
     Offsets(Vec<Option<i64>>),
 }
 
 impl Default for WatchGroups {
     fn default() -> Self {
         WatchGroups {
-            inside: OnceLock::new(),
+            client: OnceLock::new(),
             kafka: OnceCell::new(),
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT)),
         }
@@ -49,7 +48,7 @@ impl Default for WatchGroups {
 }
 
 impl WatchGroups {
-    /// Where a watch starts: at its group's position, unless it names one itself.
+    /// Returns where a watch starts: at its explicit cursor, or else at its group's committed position.
     pub(super) async fn resume(
         self: &Arc<Self>,
         topic: &Topic,
@@ -62,8 +61,8 @@ impl WatchGroups {
         if !matches!(from, From::Now | From::Current) || !topic.exists().await? {
             return Ok(from);
         }
-        let mut place = self.exchange(topic, gather, group, None).await?;
-        if place.is_none() && from == From::Now {
+        let mut position = self.sync_position(topic, gather, group, None).await?;
+        if position.is_none() && from == From::Now {
             // Otherwise a watcher that stops before its first commit would miss changes.
             let now = match gather {
                 Some(gather) => gather.locate(group, None).await?,
@@ -72,9 +71,9 @@ impl WatchGroups {
                     watch.ok_or_else(|| ApiError::no_table(topic.name()))?.place()
                 }
             };
-            place = self.exchange(topic, gather, group, Some(now)).await?;
+            position = self.sync_position(topic, gather, group, Some(now)).await?;
         }
-        Ok(place.map_or(from, From::Place))
+        Ok(position.map_or(from, From::Place))
     }
 
     /// Returns a group's position, after committing `new` if it is given.
@@ -89,15 +88,16 @@ impl WatchGroups {
         if !topic.exists().await? {
             return Err(ApiError::no_table(topic.name()));
         }
-        let place = self
-            .exchange(topic, gather, group, new)
+        let position = self
+            .sync_position(topic, gather, group, new)
             .await?
-            .map(|place| place.to_string());
-        Ok(Reply::Document(json!({ "confirmed": place })))
+            .map(|position| position.to_string());
+        Ok(Reply::Document(json!({ "confirmed": position })))
     }
 
-    /// On a thread of its own: a place may have to be looked up on the disk.
-    async fn exchange(
+    /// Commits `new`, or fetches the committed position. Runs on a blocking thread, because resolving offsets may read
+    /// the disk.
+    async fn sync_position(
         self: &Arc<Self>,
         topic: &Topic,
         gather: Option<&Gather<'_>>,
@@ -110,57 +110,67 @@ impl WatchGroups {
             let _permit = permit;
             runtime.block_on(async {
                 match groups.commit_or_fetch(&topic, &group, new).await? {
-                    Some(Stored::Offsets(offsets)) if is_local => {
-                        let place = topic.place_at(|partition| *offsets.get(partition as usize)?).await?;
-                        Ok(Some(Stored::Place(place)))
+                    Some(CommittedPosition::Offsets(offsets)) if is_local => {
+                        let position = topic.place_at(|partition| *offsets.get(partition as usize)?).await?;
+                        Ok(Some(CommittedPosition::Cursor(position)))
                     }
                     stored => Ok::<_, Error>(stored),
                 }
             })
         });
-        match (stored.await.map_err(|_| super::panicked())??, gather) {
-            (Some(Stored::Place(place)), _) => Ok(Some(place)),
-            (Some(Stored::Offsets(offsets)), Some(gather)) => gather.locate(name, Some(offsets)).await.map(Some),
+        match (stored.await.map_err(|_| super::panic_error())??, gather) {
+            (Some(CommittedPosition::Cursor(position)), _) => Ok(Some(position)),
+            (Some(CommittedPosition::Offsets(offsets)), Some(gather)) => {
+                gather.locate(name, Some(offsets)).await.map(Some)
+            }
             _ => Ok(None),
         }
     }
 
-    async fn commit_or_fetch(&self, topic: &Topic, group: &str, new: Option<WatchPlace>) -> Result<Option<Stored>> {
-        let refused = |problem| refusal(group, problem);
-        let no_way = || Error::Unavailable("this gateway does not support watch groups".to_owned());
-        let inside = self.inside.get().ok_or_else(no_way)?;
+    async fn commit_or_fetch(
+        &self,
+        topic: &Topic,
+        group: &str,
+        new: Option<WatchPlace>,
+    ) -> Result<Option<CommittedPosition>> {
+        let refused = |problem| group_error(group, problem);
+        let unsupported = || Error::Unavailable("this gateway does not support watch groups".to_owned());
+        let client = self.client.get().ok_or_else(unsupported)?;
         let kafka = self
             .kafka
-            .get_or_try_init(|| inside.kafka("weir-watch", COORDINATOR_TIMEOUT));
+            .get_or_try_init(|| client.kafka("weir-watch", COORDINATOR_TIMEOUT));
         let kafka = kafka.await.map_err(refused)?;
-        if let Some(place) = new {
-            topic.check_place(&place)?;
-            commit(kafka, group, topic.name(), &place).await.map_err(refused)?;
-            return Ok(Some(Stored::Place(place)));
+        if let Some(position) = new {
+            topic.check_place(&position)?;
+            commit(kafka, group, topic.name(), &position).await.map_err(refused)?;
+            return Ok(Some(CommittedPosition::Cursor(position)));
         }
         let committed = kafka.committed(group).await.map_err(refused)?;
-        let of_each = (0..topic.partitions()?).map(|partition| committed.get(&(topic.name().to_owned(), partition)));
-        let of_each: Vec<_> = of_each.collect();
-        if of_each.iter().all(Option::is_none) {
+        let per_partition =
+            (0..topic.partitions()?).map(|partition| committed.get(&(topic.name().to_owned(), partition)));
+        let per_partition: Vec<_> = per_partition.collect();
+        if per_partition.iter().all(Option::is_none) {
             return Ok(None);
         }
-        let notes = of_each
+        let entries = per_partition
             .iter()
             .map(|it| it.map_or((0, ""), |it| (it.offset, it.metadata.as_str())));
-        let offsets = || Stored::Offsets(of_each.iter().map(|it| it.map(|it| it.offset)).collect());
-        Ok(Some(WatchPlace::noted(notes).map_or_else(offsets, Stored::Place)))
+        let offsets = || CommittedPosition::Offsets(per_partition.iter().map(|it| it.map(|it| it.offset)).collect());
+        Ok(Some(
+            WatchPlace::noted(entries).map_or_else(offsets, CommittedPosition::Cursor),
+        ))
     }
 }
 
-/// Commits as a consumer does that is no member.
-async fn commit(kafka: &Cluster, group: &str, topic: &str, place: &WatchPlace) -> Result<(), ClientError> {
+/// Commits offsets without group membership (generation -1).
+async fn commit(kafka: &Cluster, group: &str, topic: &str, position: &WatchPlace) -> Result<(), ClientError> {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
-    let partitions = (0..).zip(&place.offsets).map(|(partition, offset)| {
+    let partitions = (0..).zip(&position.offsets).map(|(partition, offset)| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(partition)
             .with_committed_offset(*offset)
             .with_committed_leader_epoch(-1)
-            .with_committed_metadata(Some(text(&place.note())))
+            .with_committed_metadata(Some(text(&position.note())))
     });
     let offsets = OffsetCommitRequestTopic::default()
         .with_name(TopicName(text(topic)))
@@ -169,10 +179,10 @@ async fn commit(kafka: &Cluster, group: &str, topic: &str, place: &WatchPlace) -
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![offsets]);
-    // The same offsets again are the same.
+    // Committing the same offsets is idempotent, so retries are safe.
     let attempt = async || {
-        let answer = kafka.coordinator(group).await?.call(&request).await?;
-        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = kafka.coordinator(group).await?.call(&request).await?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         match partitions.find(|partition| partition.error_code != 0) {
             None => Ok(()),
             Some(refused) => Err(ClientError::Refused {
@@ -185,7 +195,7 @@ async fn commit(kafka: &Cluster, group: &str, topic: &str, place: &WatchPlace) -
     kafka.retry(Effect::None, attempt).await
 }
 
-fn refusal(group: &str, problem: ClientError) -> Error {
+fn group_error(group: &str, problem: ClientError) -> Error {
     match problem.code() {
         Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION | ErrorCode::GROUP_ID_NOT_FOUND) => {
             Error::invalid(format!(

@@ -21,8 +21,8 @@ const KEY: &str = "Idempotency-Key";
 const SEQUENCE: &str = "Weir-Sequence";
 const AGE: &str = "Weir-Age-Ms";
 const MAX_KEY_BYTES: usize = 255;
-/// How often a batch is restarted because another attempt is in progress.
-const ROUNDS: usize = 4;
+/// Maximum passes over a batch that races with another attempt of the same request.
+const MAX_ROUNDS: usize = 4;
 
 /// Whether the cluster supports idempotency keys. An earlier release would apply a retry twice.
 pub(crate) fn is_supported(node: &Node) -> bool {
@@ -77,7 +77,7 @@ pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<WriteId>> {
     Ok(Some(WriteId::new(name, sequence.unwrap_or(0), age_ms)))
 }
 
-/// Writes one row, unless another attempt has.
+/// Writes one row, unless another attempt has already written it.
 pub(super) async fn row(topic: Topic, write: RowChange, id: Option<WriteId>) -> Result<Reply, ApiError> {
     let Some(id) = id else {
         return row::write(&topic, &write).await;
@@ -104,11 +104,11 @@ pub(super) async fn row(topic: Topic, write: RowChange, id: Option<WriteId>) -> 
             Reply::RowWritten(revision)
         }
     };
-    let earlier = || async { Ok(revisions(&topic, slice::from_ref(&write.key)).await?[0].map(reply)) };
+    let earlier = || async { Ok(earlier_revisions(&topic, slice::from_ref(&write.key)).await?[0].map(reply)) };
     at_most_once(id, earlier, row::write(&topic, &write)).await
 }
 
-/// Commits a transaction, unless another attempt has. `topics` are its tables, sorted by name.
+/// Commits a transaction, unless another attempt has already committed it. `topics` are its tables, sorted by name.
 pub(super) async fn transaction(
     mut topics: Vec<Topic>,
     transaction: Arc<Transaction>,
@@ -131,10 +131,11 @@ pub(super) async fn transaction(
     }
     let earlier = || async {
         let mut all = vec![None; transaction.writes.len()];
-        // It may commit between the lookups in two partitions. Once it is visible in one, a second pass sees it in all.
+        // The other attempt may commit between two partitions' lookups. Once it is visible in one, a second pass sees
+        // it in all.
         for _ in 0..2 {
             for (topic, (indexes, keys)) in topics.iter().zip(&written) {
-                for (index, revision) in indexes.iter().zip(revisions(topic, keys).await?) {
+                for (index, revision) in indexes.iter().zip(earlier_revisions(topic, keys).await?) {
                     all[*index] = revision;
                 }
             }
@@ -170,8 +171,8 @@ async fn at_most_once<F: Future<Output = Result<Option<Reply>>>>(
     }
 }
 
-/// The revisions that other attempts gave these rows.
-async fn revisions(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<Revision>>> {
+/// The revisions at which other attempts wrote these rows.
+async fn earlier_revisions(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<Revision>>> {
     let revision = |earlier: Option<(i32, EarlierAttempt)>| match earlier? {
         (partition, EarlierAttempt::Written(offset, _)) => Some(Revision { partition, offset }),
         (_, EarlierAttempt::Passed) => None,
@@ -184,11 +185,14 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Writ
     let Some(id) = id else {
         return batch::reply(batch::write(&topic, writes.iter()).await?);
     };
-    let mut turns: HashMap<&[u8], u16> = HashMap::new();
+    let mut occurrences: HashMap<&[u8], u16> = HashMap::new();
     let mut ids = Vec::with_capacity(writes.len());
     for write in writes.iter() {
-        let turn = *turns.entry(&write.key.0).and_modify(|turn| *turn += 1).or_default();
-        ids.push(write.digest(id, WriteId::saying).of_write(topic.name(), turn));
+        let occurrence = *occurrences
+            .entry(&write.key.0)
+            .and_modify(|occurrence| *occurrence += 1)
+            .or_default();
+        ids.push(write.digest(id, WriteId::saying).of_write(topic.name(), occurrence));
     }
     let with_ids = |indexes: &[usize]| {
         topic
@@ -198,28 +202,32 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Writ
     let is_due = |result: &Result<Written>| result.as_ref().is_err_and(|error| *error == WriteId::overtaken());
     let mut results = vec![Err(WriteId::overtaken()); writes.len()];
     // The writes that no attempt is known to have applied.
-    let mut open: Vec<_> = (0..writes.len()).collect();
-    for round in 0..ROUNDS {
+    let mut unapplied: Vec<_> = (0..writes.len()).collect();
+    for round in 0..MAX_ROUNDS {
         if !id.is_first() {
-            let keys: Vec<_> = open.iter().map(|index| writes[*index].key.0.clone()).collect();
-            let earlier = match with_ids(&open).earlier(&keys).await {
+            let keys: Vec<_> = unapplied.iter().map(|index| writes[*index].key.0.clone()).collect();
+            let earlier = match with_ids(&unapplied).earlier(&keys).await {
                 Ok(earlier) => earlier,
                 Err(error) if round == 0 => return Err(error.into()),
                 Err(error) => {
-                    open.iter().for_each(|index| results[*index] = Err(error.clone()));
+                    unapplied.iter().for_each(|index| results[*index] = Err(error.clone()));
                     break;
                 }
             };
-            for (index, earlier) in std::mem::take(&mut open).into_iter().zip(earlier) {
+            for (index, earlier) in std::mem::take(&mut unapplied).into_iter().zip(earlier) {
                 match earlier {
-                    // This attempt already has the reason why it was not applied.
+                    // Keeps this attempt's own result, which says why the write was not applied.
                     Some((_, EarlierAttempt::Passed)) if !is_due(&results[index]) => {}
                     Some(earlier) => results[index] = earlier_result(&writes[index], earlier),
-                    None => open.push(index),
+                    None => unapplied.push(index),
                 }
             }
         }
-        let due: Vec<_> = open.iter().copied().filter(|index| is_due(&results[*index])).collect();
+        let due: Vec<_> = unapplied
+            .iter()
+            .copied()
+            .filter(|index| is_due(&results[*index]))
+            .collect();
         if due.is_empty() {
             break;
         }
@@ -231,7 +239,7 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Writ
         };
         due.iter().zip(done).for_each(|(index, done)| results[*index] = done);
         // A partition that is unavailable is not waited for twice.
-        open.retain(|index| {
+        unapplied.retain(|index| {
             !matches!(
                 results[*index],
                 Ok(Written { revision: Some(_), .. }) | Err(Error::Unavailable(_) | Error::Elsewhere(_))

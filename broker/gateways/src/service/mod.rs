@@ -1,4 +1,4 @@
-//! The table service: the one way from HTTP, gRPC, SQL and the console to a table.
+//! The table service: the single entry point to tables for HTTP, gRPC, SQL and the console.
 //!
 //! A gateway decodes a typed [`Request`], passes it to [`TableService::call`] and encodes the result. In order, the service checks ACLs
 //! and the mutation quota and audits ([`authorize`]), finds the node that serves the request and retries ([`route`]), and then forwards
@@ -44,14 +44,14 @@ use forward::Forwarder;
 use groups::WatchGroups;
 pub(crate) use route::Retry;
 use search::SearchSlots;
-pub(crate) use search::acquire_with_room;
+pub(crate) use search::acquire_with_memory;
 pub(crate) use stream::ReplyStream;
 pub(crate) use view::VIEW_PARAMS;
 
 /// The limit for routing a request, and for each step of executing it. Writes made before a timeout are kept.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// From this size on, encoding and decoding run on a blocking thread.
-const LARGE_BYTES: usize = 256 << 10;
+const OFFLOAD_MIN_BYTES: usize = 256 << 10;
 
 pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
@@ -92,7 +92,7 @@ pub(crate) enum Outcome {
 }
 
 /// The outcome, and the topic that is now known to have the request's indexes.
-pub(crate) type Served = (Outcome, Option<Arc<DeclaredIndexes>>);
+pub(crate) type CallOutput = (Outcome, Option<Arc<DeclaredIndexes>>);
 
 impl TableService {
     /// `peers` connects to the other nodes.
@@ -120,7 +120,7 @@ impl TableService {
     }
 
     /// Serves a request on whichever node has the rows. Dropping the future cancels it.
-    pub(crate) async fn call(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
+    pub(crate) async fn call(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         if !self.needs_authorization(context) {
             self.check_view(context, request).await?;
             return self.route(context, request).await;
@@ -133,7 +133,7 @@ impl TableService {
             Ok(_) => 200,
             Err(error) => error.status,
         });
-        served.map(|(outcome, given)| (self.guard_stream(context, request, outcome), given))
+        served.map(|(outcome, declared)| (self.guard_stream(context, request, outcome), declared))
     }
 
     /// [`call`](Self::call) for SQL and the console.
@@ -148,7 +148,7 @@ impl TableService {
         Ok(self.call(context, request).await?.0)
     }
 
-    async fn in_time<T, E: Into<ApiError>>(&self, work: impl Future<Output = Result<T, E>>) -> Result<T> {
+    async fn with_timeout<T, E: Into<ApiError>>(&self, work: impl Future<Output = Result<T, E>>) -> Result<T> {
         let limit = self.slots.as_ref().map_or(Duration::MAX, |_| REQUEST_TIMEOUT);
         match tokio::time::timeout(limit, work).await {
             Ok(result) => result.map_err(Into::into),
@@ -173,13 +173,13 @@ impl TableService {
                 }
             })
         });
-        self.in_time(async { task.await.unwrap_or_else(|_| Err(panicked())) })
+        self.with_timeout(async { task.await.unwrap_or_else(|_| Err(panic_error())) })
             .await
     }
 }
 
 impl RequestContext<'_> {
-    /// Waits until the client may get a large response.
+    /// Waits until response memory is available for the client.
     async fn wait_for_memory(&self) -> Result<()> {
         match self.connection {
             Some((memory, _)) => wait_for_memory(memory).await,
@@ -206,11 +206,11 @@ pub(crate) async fn wait_for_memory(memory: &ResponseReservation) -> Result<()> 
     waited.map_err(|_| Error::Timeout.into())
 }
 
-/// Encodes or decodes this many bytes, on a blocking thread if they are many.
+/// Runs encoding or decoding work, on a blocking thread if `bytes` is large.
 pub(crate) async fn offload<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    match bytes < LARGE_BYTES {
+    match bytes < OFFLOAD_MIN_BYTES {
         true => Ok(work()),
-        false => tokio::task::spawn_blocking(work).await.map_err(|_| panicked()),
+        false => tokio::task::spawn_blocking(work).await.map_err(|_| panic_error()),
     }
 }
 
@@ -228,6 +228,6 @@ pub(crate) async fn offload_request<T: Send + 'static>(
     .await
 }
 
-fn panicked() -> ApiError {
+fn panic_error() -> ApiError {
     ApiError::unavailable("internal error: see the broker's log")
 }

@@ -13,10 +13,10 @@ use model::Error;
 use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
 use tables::{Route, Tables};
 
-use super::forward::{Encoded, FORWARDED, ForwardError, Forwarder, HttpForm};
+use super::forward::{EncodedRequest, FORWARDED, ForwardError, Forwarder, HttpForm};
 use super::gather::Part;
 use super::stream::{self, Source};
-use super::{Outcome, REQUEST_TIMEOUT, RequestContext, Result, Served, TableService, offload};
+use super::{CallOutput, Outcome, REQUEST_TIMEOUT, RequestContext, Result, TableService, offload};
 
 /// The pause before a request is routed again.
 const BACKOFF: Duration = Duration::from_millis(25);
@@ -31,8 +31,8 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// The retry schedule of one request, for this service and for Redis.
 pub(crate) struct Retry {
     started: Instant,
-    /// When some node could last serve the request.
-    had_node: Instant,
+    /// The last time that any node was available for the request.
+    last_routable: Instant,
 }
 
 impl Retry {
@@ -40,7 +40,7 @@ impl Retry {
         let started = Instant::now();
         Retry {
             started,
-            had_node: started,
+            last_routable: started,
         }
     }
 
@@ -49,17 +49,17 @@ impl Retry {
     }
 
     /// Whether there is no time for another attempt.
-    pub(crate) fn is_late(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.time_left() < BACKOFF
     }
 
     /// Pauses before the next attempt, or returns false to give up. A write waits for an election; a read that `lacks_replica` gives
     /// up sooner.
-    pub(crate) async fn again(&mut self, lacks_replica: bool) -> bool {
+    pub(crate) async fn back_off(&mut self, lacks_replica: bool) -> bool {
         if !lacks_replica {
-            self.had_node = Instant::now();
+            self.last_routable = Instant::now();
         }
-        if self.is_late() || self.had_node.elapsed() > NO_REPLICA_WAIT {
+        if self.is_exhausted() || self.last_routable.elapsed() > NO_REPLICA_WAIT {
             return false;
         }
         tokio::time::sleep(BACKOFF).await;
@@ -68,11 +68,11 @@ impl Retry {
 }
 
 impl TableService {
-    pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
+    pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         let Some(forwarder) = &self.forwarder else {
             return self.execute(context, request, &HttpForm::default()).await;
         };
-        if let Some(part) = Part::of(context.headers)? {
+        if let Some(part) = Part::from_headers(context.headers)? {
             return Ok((Box::pin(self.serve_part(context, request, part)).await?, None));
         }
         self.route_in_cluster(forwarder, context, request).await
@@ -83,7 +83,7 @@ impl TableService {
         forwarder: &Forwarder,
         context: RequestContext<'_>,
         request: &Request,
-    ) -> Result<Served> {
+    ) -> Result<CallOutput> {
         let (mut retry, is_forwarded) = (Retry::start(), context.headers.contains_key(&FORWARDED));
         let form = HttpForm::default();
         loop {
@@ -96,23 +96,23 @@ impl TableService {
             if let Some(reply) = self.split(forwarder, context, request).await {
                 return Ok((Outcome::Reply(reply?), None));
             }
-            let at = served_at(request, &self.tables)?;
+            let at = target_node(request, &self.tables)?;
             let problem = match at {
                 Route::Here => match self.execute_here(forwarder, context, request, &form).await {
                     Err(error) if error.is_misdirected() && !is_forwarded => error.reason().to_owned(),
                     served => return served,
                 },
-                _ if is_forwarded => return Err(moved()),
-                Route::Nowhere => why_unserved(request, &self.tables),
+                _ if is_forwarded => return Err(misdirected_error()),
+                Route::Nowhere => unavailable_reason(request, &self.tables),
                 Route::Node(node) => {
                     let encoded = form.get(context, request).await?;
                     let forwarded = tokio::select! {
                         biased;
                         forwarded = self.forward(forwarder, node, context, request, encoded, retry.time_left()) => forwarded,
-                        error = self.until_replaced(node, request) => Err(error),
+                        error = self.wait_for_failover(node, request) => Err(error),
                     };
                     match forwarded {
-                        Ok(Err(error)) if error.is_misdirected() => why_unserved(request, &self.tables),
+                        Ok(Err(error)) if error.is_misdirected() => unavailable_reason(request, &self.tables),
                         Ok(outcome) => return Ok((outcome?, None)),
                         Err(error) if !error.was_sent || is_read(request) => error.reason,
                         // Clients match "may have been done".
@@ -124,7 +124,7 @@ impl TableService {
                     }
                 }
             };
-            if !retry.again(at == Route::Nowhere && is_read(request)).await {
+            if !retry.back_off(at == Route::Nowhere && is_read(request)).await {
                 return Err(ApiError::unavailable(problem));
             }
         }
@@ -136,7 +136,7 @@ impl TableService {
         context: RequestContext<'_>,
         request: &Request,
         form: &HttpForm,
-    ) -> Result<Served> {
+    ) -> Result<CallOutput> {
         let mut served = self.execute(context, request, form).await?;
         if let Request::Table(table, Operation::Batch(writes)) = request
             && let Outcome::Reply(Reply::Results(results)) = &mut served.0
@@ -146,14 +146,14 @@ impl TableService {
         Ok(served)
     }
 
-    /// The inner result is the other node's.
+    /// Forwards a request to `node`. The outer error is a transport failure; the inner result is the node's response.
     pub(super) async fn forward(
         &self,
         forwarder: &Forwarder,
         node: i32,
         context: RequestContext<'_>,
         request: &Request,
-        encoded: &Encoded,
+        encoded: &EncodedRequest,
         timeout: Duration,
     ) -> Result<Result<Outcome>, ForwardError> {
         let response = forwarder.send(node, context, encoded, timeout).await?;
@@ -188,12 +188,13 @@ impl TableService {
         Ok(Ok(Outcome::Reply(reply)))
     }
 
-    /// Waits until a node is silent and another serves in its place. A frozen node keeps its connections open, so a forwarded
-    /// request would otherwise wait for its whole timeout.
-    async fn until_replaced(&self, node: i32, request: &Request) -> ForwardError {
+    /// Waits until `node` has stopped sending heartbeats and the request routes elsewhere. A frozen node keeps its
+    /// connections open, so a forwarded request would otherwise wait for its whole timeout.
+    async fn wait_for_failover(&self, node: i32, request: &Request) -> ForwardError {
         loop {
             tokio::time::sleep(REPLACEMENT_POLL).await;
-            if !self.authorizer.node.is_known_to_run(node) && served_at(request, &self.tables) != Ok(Route::Node(node))
+            if !self.authorizer.node.is_known_to_run(node)
+                && target_node(request, &self.tables) != Ok(Route::Node(node))
             {
                 let reason = format!("node {node} has stopped responding");
                 return ForwardError { was_sent: true, reason };
@@ -202,12 +203,12 @@ impl TableService {
     }
 }
 
-pub(super) fn moved() -> ApiError {
+pub(super) fn misdirected_error() -> ApiError {
     Error::Elsewhere("the rows have moved to another node, and nothing was done".to_owned()).into()
 }
 
 /// The node that can serve a request now. If a key is invalid, this node reports it.
-fn served_at(request: &Request, tables: &Tables) -> model::Result<Route> {
+fn target_node(request: &Request, tables: &Tables) -> model::Result<Route> {
     let (topic, operation) = match request {
         Request::Table(table, operation) => (&table.name, operation),
         // Any node can coordinate a transaction over several partitions.
@@ -228,7 +229,7 @@ fn served_at(request: &Request, tables: &Tables) -> model::Result<Route> {
     })
 }
 
-/// Whether a request can be repeated whatever became of it.
+/// Whether a request is safe to retry when its outcome is unknown.
 fn is_read(request: &Request) -> bool {
     use Operation::{Get, GetRow, Group, Search, Watch};
     matches!(
@@ -237,7 +238,7 @@ fn is_read(request: &Request) -> bool {
     )
 }
 
-fn why_unserved(request: &Request, tables: &Tables) -> String {
+fn unavailable_reason(request: &Request, tables: &Tables) -> String {
     match request {
         Request::Table(table, Operation::GetRow(key)) => tables.why_unreadable(&table.name, Some(slice::from_ref(key))),
         Request::Table(table, Operation::Get { keys, .. }) => tables.why_unreadable(&table.name, Some(keys)),

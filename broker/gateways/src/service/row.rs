@@ -79,7 +79,7 @@ pub(super) async fn write(topic: &Topic, write: &RowChange) -> Result<Reply> {
     Ok(reply.ok_or_else(|| not_found(key))?)
 }
 
-/// Says so if a row is missing because its table is. The other fields stay those of a missing row.
+/// If a row is missing because its table does not exist, says so in the error message. The other fields are unchanged.
 pub(super) fn name_missing_table(error: ApiError, table: &str, exists: bool) -> ApiError {
     match !exists && error.field("error") == "not_found" {
         true => error.with("message", ApiError::no_table(table).field("message")),

@@ -13,9 +13,9 @@ use weir_network::connection::response_memory::ResponseReservation;
 
 use super::gather::{PartOptions, Step};
 use super::stream::{self, Source};
-use super::{LARGE_BYTES, Outcome, RequestContext, Result, TableService};
+use super::{OFFLOAD_MIN_BYTES, Outcome, RequestContext, Result, TableService};
 
-/// Concurrent queries. Full scans have slots of their own, so that they cannot starve the others.
+/// Concurrency limits for queries. Full scans have separate slots, so that they cannot starve indexed queries.
 pub(super) struct SearchSlots {
     indexed: Arc<Semaphore>,
     scans: Arc<Semaphore>,
@@ -50,19 +50,19 @@ impl SearchSlots {
         let full = |_| ApiError::unavailable("too many queries are waiting: try again");
         let _queued = self.queue.try_acquire().map_err(full)?;
         let slots = if is_scan { &self.scans } else { &self.indexed };
-        Ok(acquire_with_room(slots, context.connection.map(|(memory, _)| memory)).await)
+        Ok(acquire_with_memory(slots, context.connection.map(|(memory, _)| memory)).await)
     }
 }
 
-/// Takes a slot at a time when there is response memory. The requests ahead in the queue may have used it up, and the holder of a slot
-/// must not wait for a client.
-pub(crate) async fn acquire_with_room(
+/// Acquires a slot once response memory is available too. Earlier requests may have used the memory up, and a slot must
+/// not be held while waiting for a client.
+pub(crate) async fn acquire_with_memory(
     slots: &Arc<Semaphore>,
     memory: Option<&ResponseReservation>,
 ) -> Option<OwnedSemaphorePermit> {
     loop {
         let slot = slots.clone().acquire_owned().await.ok();
-        let Some(memory) = memory.filter(|memory| !has_room(memory)) else {
+        let Some(memory) = memory.filter(|memory| !has_free_memory(memory)) else {
             return slot;
         };
         drop(slot);
@@ -70,13 +70,13 @@ pub(crate) async fn acquire_with_room(
     }
 }
 
-fn has_room(memory: &ResponseReservation) -> bool {
+fn has_free_memory(memory: &ResponseReservation) -> bool {
     memory.free().now_or_never().is_some()
 }
 
 impl TableService {
-    /// Runs a read of `keys` rows, which stops at the size that it is given. Any number of small reads run at once. One that turns out to
-    /// be large is repeated in a slot.
+    /// Reads `keys` rows by calling `read` with a byte limit. Small reads have no concurrency limit. A read that turns
+    /// out to be large is run again in a slot.
     pub(super) async fn read_by_key<F>(
         &self,
         context: RequestContext<'_>,
@@ -89,18 +89,18 @@ impl TableService {
         let (Some(slots), Some((memory, _))) = (&self.slots, context.connection) else {
             return self.off_thread(context, read(PAGE_BYTES)).await;
         };
-        let reply = self.off_thread(context, read(LARGE_BYTES)).await?;
+        let reply = self.off_thread(context, read(OFFLOAD_MIN_BYTES)).await?;
         let (is_complete, bytes) = match &reply {
             Reply::Rows(rows, _) => (rows.len() == keys, reply.size()),
             Reply::Row(row, _) => (true, row.value.len()),
             _ => (true, 0),
         };
-        if is_complete && (bytes < LARGE_BYTES || has_room(memory)) {
+        if is_complete && (bytes < OFFLOAD_MIN_BYTES || has_free_memory(memory)) {
             return Ok(reply);
         }
         drop(reply);
-        let slot = acquire_with_room(&slots.large_reads, Some(memory));
-        let _slot = self.in_time(slot.map(Ok::<_, ApiError>)).await?;
+        let slot = acquire_with_memory(&slots.large_reads, Some(memory));
+        let _slot = self.with_timeout(slot.map(Ok::<_, ApiError>)).await?;
         self.off_thread(context, read(PAGE_BYTES)).await
     }
 
@@ -112,11 +112,11 @@ impl TableService {
         part: Option<PartOptions>,
     ) -> Result<Outcome> {
         // Waiting for a table to open needs no thread.
-        self.in_time(topic.exists()).await?;
+        self.with_timeout(topic.exists()).await?;
         // The holder of a slot must not wait for anything that a client controls.
         context.wait_for_memory().await?;
         let slot = match &self.slots {
-            Some(slots) => self.in_time(slots.acquire(search.find.scan, context)).await?,
+            Some(slots) => self.with_timeout(slots.acquire(search.find.scan, context)).await?,
             None => None,
         };
         let (read, search) = (topic.clone(), search.clone());
@@ -125,8 +125,8 @@ impl TableService {
             run(read, &search, part.as_ref()).await
         });
         match found.await {
-            Ok(Found::Reply(reply)) => Ok(Outcome::Reply(reply)),
-            Ok(Found::Stream(source)) => Ok(stream::outcome(source, context, self.slots.clone())),
+            Ok(SearchResult::Reply(reply)) => Ok(Outcome::Reply(reply)),
+            Ok(SearchResult::Stream(source)) => Ok(stream::outcome(source, context, self.slots.clone())),
             Err(error) if error.status == 504 && topic.is_building() => Err(ApiError::new(
                 503,
                 "building",
@@ -137,13 +137,14 @@ impl TableService {
     }
 }
 
-enum Found {
+enum SearchResult {
     Reply(Reply),
     Stream(Source),
 }
 
-/// The result of a `part` can be merged with others: groups are partial, and the rows of a page are not projected.
-async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Result<Found> {
+/// Executes a query. With `part`, the result is mergeable: groups are partial, and the rows of a page are not
+/// projected.
+async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Result<SearchResult> {
     if !topic.exists().await? {
         return Err(ApiError::no_table(topic.name()));
     }
@@ -163,9 +164,9 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
         _ if part.is_some_and(|part| part.step == Step::Terms) => {
             let terms = topic.term_statistics(find).await?.into_iter();
             let terms: Vec<_> = terms.map(|it| (it.rows, it.length, it.each)).collect();
-            return Ok(Found::Reply(Reply::Document(json!({ "terms": terms }))));
+            return Ok(SearchResult::Reply(Reply::Document(json!({ "terms": terms }))));
         }
-        _ if search.explain => return Ok(Found::Reply(explain(&topic, search, is_part).await?)),
+        _ if search.explain => return Ok(SearchResult::Reply(explain(&topic, search, is_part).await?)),
         Output::Page if search.seen => topic
             .page_seen(paged, shape)
             .await
@@ -178,7 +179,7 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
             };
             (Page::new(rows, None), None)
         }
-        Output::All => return Ok(Found::Stream(stream::rows(&topic, search, shape).await?)),
+        Output::All => return Ok(SearchResult::Stream(stream::rows(&topic, search, shape).await?)),
         Output::Summary => {
             let groups = topic.groups(find, shape, &search.summary).await?;
             let groups = if is_part {
@@ -186,18 +187,18 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
             } else {
                 groups.into_json()?
             };
-            return Ok(Found::Reply(Reply::Summary(search.summary.columns(), groups)));
+            return Ok(SearchResult::Reply(Reply::Summary(search.summary.columns(), groups)));
         }
         Output::Count => {
             let count = topic.count(find, shape).await?;
-            return Ok(Found::Reply(Reply::Count(
+            return Ok(SearchResult::Reply(Reply::Count(
                 count,
                 warning(&topic, find, count == 0, is_part).await,
             )));
         }
-        Output::Stats => return Ok(Found::Reply(Reply::Document(stats(&topic).await?))),
+        Output::Stats => return Ok(SearchResult::Reply(Reply::Document(stats(&topic).await?))),
     };
-    Ok(Found::Reply(Reply::Page(table_api::Page {
+    Ok(SearchResult::Reply(Reply::Page(table_api::Page {
         warning: warning(&topic, find, page.rows.is_empty(), is_part).await,
         rows: match search.select.as_ref().filter(|_| !is_part) {
             Some(select) => page
@@ -218,7 +219,8 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
     })))
 }
 
-/// A failure to diagnose the query does not fail it. A part without rows cannot tell, and returns an empty warning.
+/// Diagnoses a query, ignoring errors. A scatter-gather part without rows has nothing to judge by, and returns an empty
+/// warning.
 async fn warning(topic: &Topic, find: &Find, is_empty: bool, is_part: bool) -> Option<String> {
     if is_part && is_empty && find.key.is_none() && topic.past().is_none() && topic.is_empty().await == Ok(true) {
         return Some(String::new());

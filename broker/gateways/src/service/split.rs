@@ -11,11 +11,12 @@ use table_api::{ApiError, Operation, Reply, Request, Table, Write, Written};
 use tables::Route;
 
 use super::forward::{FORWARDED, Forwarder};
-use super::route::moved;
+use super::route::misdirected_error;
 use super::{RequestContext, Result, TableService, unexpected_reply};
 
 impl TableService {
-    /// `None` if the request needs no splitting. A forwarded one is sent back instead, because its leaders have changed since.
+    /// Returns `None` if the request needs no splitting. A forwarded batch is rejected instead of split, because its
+    /// leaders have changed since it was routed.
     pub(super) async fn split(
         &self,
         forwarder: &Forwarder,
@@ -25,7 +26,7 @@ impl TableService {
         let Request::Table(table, operation) = request else {
             return None;
         };
-        let parts = Parts {
+        let parts = SplitRequest {
             service: self,
             forwarder,
             context: RequestContext {
@@ -42,7 +43,7 @@ impl TableService {
                     return None;
                 }
                 if context.headers.contains_key(&FORWARDED) {
-                    return Some(Err(moved()));
+                    return Some(Err(misdirected_error()));
                 }
                 Some(Ok(Box::pin(parts.write(writes, groups)).await))
             }
@@ -64,8 +65,8 @@ impl TableService {
         }
     }
 
-    /// Routes those writes of a batch again that this node has not applied because it lost their partitions' leadership. If that
-    /// concerns all, it returns their error, and the caller routes the whole request again.
+    /// Reroutes the writes of a batch that were not applied because this node lost leadership. If none was applied,
+    /// returns an error so that the caller reroutes the whole request.
     pub(super) async fn resend_misdirected(
         &self,
         forwarder: &Forwarder,
@@ -78,7 +79,7 @@ impl TableService {
             return Ok(());
         }
         if indexes.len() == writes.len() {
-            return Err(moved());
+            return Err(misdirected_error());
         }
         let mut headers = context.headers.clone();
         headers.remove(&FORWARDED);
@@ -87,21 +88,21 @@ impl TableService {
             headers: &headers,
             ..context
         };
-        let parts = Parts {
+        let parts = SplitRequest {
             service: self,
             forwarder,
             context,
             table,
         };
-        for (index, result) in indexes.iter().zip(parts.write_some(writes, &indexes).await) {
+        for (index, result) in indexes.iter().zip(parts.write_subset(writes, &indexes).await) {
             results[*index] = result;
         }
         Ok(())
     }
 }
 
-/// The indexes of the writes of those keys whose writes were all misdirected. The order of a key's writes, and the idempotency ids
-/// that follow from it, thus stay the same.
+/// The indexes of the writes to resend. A key's writes are resent only if all of them were misdirected, which preserves
+/// their order and idempotency ids.
 fn resendable<'a>(results: impl Iterator<Item = (&'a Bytes, &'a Result<Written>)> + Clone) -> Vec<usize> {
     let is_misdirected = |result: &Result<Written>| result.as_ref().is_err_and(ApiError::is_misdirected);
     if !results.clone().any(|(_, result)| is_misdirected(result)) {
@@ -113,7 +114,7 @@ fn resendable<'a>(results: impl Iterator<Item = (&'a Bytes, &'a Result<Written>)
     resent.map(|(index, _)| index).collect()
 }
 
-/// The indexes of the rows of each node.
+/// Groups row indexes by target node.
 fn by_node(nodes: impl Iterator<Item = Route>) -> Vec<Vec<usize>> {
     let mut groups: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     nodes
@@ -122,15 +123,16 @@ fn by_node(nodes: impl Iterator<Item = Route>) -> Vec<Vec<usize>> {
     groups.into_values().collect()
 }
 
-struct Parts<'a> {
+struct SplitRequest<'a> {
     service: &'a TableService,
     forwarder: &'a Forwarder,
     context: RequestContext<'a>,
     table: &'a Table,
 }
 
-impl Parts<'_> {
-    /// A part is split again if its rows move apart. That recursion needs a boxed future.
+impl SplitRequest<'_> {
+    /// Routes one sub-request. It is split again if its rows have moved to different nodes, and that recursion needs a
+    /// boxed future.
     fn serve(&self, operation: Operation) -> BoxFuture<'_, Result<Reply>> {
         Box::pin(async move {
             let request = Request::Table(self.table.clone(), operation);
@@ -140,7 +142,10 @@ impl Parts<'_> {
     }
 
     async fn write(&self, writes: &[Write], groups: Vec<Vec<usize>>) -> Reply {
-        let parts: Vec<_> = groups.iter().map(|indexes| self.write_some(writes, indexes)).collect();
+        let parts: Vec<_> = groups
+            .iter()
+            .map(|indexes| self.write_subset(writes, indexes))
+            .collect();
         let mut results = vec![Ok(Written::default()); writes.len()];
         for (part, indexes) in join_all(parts).await.into_iter().zip(&groups) {
             for (index, result) in indexes.iter().zip(part) {
@@ -150,8 +155,8 @@ impl Parts<'_> {
         Reply::Results(results)
     }
 
-    /// If the part fails, each of its writes gets the error.
-    async fn write_some(&self, writes: &[Write], indexes: &[usize]) -> Vec<Result<Written>> {
+    /// Sends the writes at `indexes` as one sub-request. If it fails, each write gets the error.
+    async fn write_subset(&self, writes: &[Write], indexes: &[usize]) -> Vec<Result<Written>> {
         let part = indexes.iter().map(|index| writes[*index].clone()).collect();
         match self.serve(Operation::Batch(Arc::new(part))).await {
             Ok(Reply::Results(results)) if results.len() == indexes.len() => results,
@@ -187,10 +192,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_are_sent_again_only_with_all_others_of_their_key() {
+    fn resends_only_keys_whose_writes_were_all_misdirected() {
         let keys = ["a", "b", "a", "b", "c", "c"].map(Bytes::from);
         let (done, in_doubt) = (|| Ok(Written::default()), Err(ApiError::unavailable("no response")));
-        let results = [Err(moved()), Err(moved()), done(), Err(moved()), Err(moved()), in_doubt];
+        let results = [
+            Err(misdirected_error()),
+            Err(misdirected_error()),
+            done(),
+            Err(misdirected_error()),
+            Err(misdirected_error()),
+            in_doubt,
+        ];
         assert_eq!(resendable(keys.iter().zip(&results)), [1, 3]);
     }
 }

@@ -19,14 +19,14 @@ use weir_network::connection::response_memory::ResponseReservation;
 
 use super::gather::Merged;
 use super::search::SearchSlots;
-use super::{Outcome, RequestContext, Result, offload, panicked};
+use super::{Outcome, RequestContext, Result, offload, panic_error};
 
 /// A chunk of rows ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 256 << 10;
-/// The same for blocks, which are not copied.
+/// The chunk size for row blocks, which are not copied.
 #[cfg(feature = "sql")]
-const BLOCKS_BYTES: usize = 768 << 10;
-/// Or after this time, so that other queries get the slot and a cancellation is noticed.
+const BLOCK_CHUNK_BYTES: usize = 768 << 10;
+/// Maximum time spent reading one chunk, so that other queries get the slot and a cancellation is noticed.
 const CHUNK_TIME: Duration = Duration::from_millis(100);
 /// Reading the clock costs a tenth of reading a row.
 const ROWS_PER_CLOCK_READ: usize = 16;
@@ -48,18 +48,18 @@ pub(super) enum Source {
     Changes(Box<Watcher>),
     /// The body of another node's response, and whether it is a watch.
     Remote(BodyDataStream, ChunkBuffer, bool),
-    /// Those of several nodes.
+    /// The merged streams of several nodes.
     Merged(Box<Merged>),
 }
 
 pub(super) struct RowReader {
     rows: RowSource,
     values: Values,
-    left: usize,
+    remaining: usize,
     select: Option<Select>,
     /// Whether SQL reads the whole table, with values as they are stored.
     #[cfg(feature = "sql")]
-    is_whole: bool,
+    is_full_scan: bool,
 }
 
 enum RowSource {
@@ -71,20 +71,20 @@ enum RowSource {
 pub(super) struct Watcher {
     watch: Watch,
     values: Values,
-    sieve: Option<WatchFilter<AsStored>>,
+    filter: Option<WatchFilter<AsStored>>,
     /// When this node last confirmed that it is not cut off from the leader. `None` before the first event.
     confirmed: Option<Instant>,
 }
 
 pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
     let limit = search.find.limit.unwrap_or(usize::MAX);
-    let is_whole = search.is_unfiltered && limit == usize::MAX && search.select.is_none() && shape.is_plain_json();
-    let rows = if search.is_unfiltered && !is_whole {
+    let is_full_scan = search.is_unfiltered && limit == usize::MAX && search.select.is_none() && shape.is_plain_json();
+    let rows = if search.is_unfiltered && !is_full_scan {
         RowSource::Unfiltered(topic.scan_for(limit).await?)
     } else {
         let matcher = Arc::new(Matcher::new(&search.find.condition, shape));
         let mut matches = topic.matches(&search.find, matcher).await?;
-        match is_whole && matches.blocks().is_none() {
+        match is_full_scan && matches.blocks().is_none() {
             true => RowSource::Unfiltered(topic.scan_for(limit).await?),
             false => RowSource::Matching(Box::new(matches)),
         }
@@ -92,10 +92,10 @@ pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Res
     Ok(Source::Rows(Box::new(RowReader {
         rows,
         values: topic.values(),
-        left: limit,
+        remaining: limit,
         select: search.select.clone(),
         #[cfg(feature = "sql")]
-        is_whole,
+        is_full_scan,
     })))
 }
 
@@ -104,10 +104,10 @@ pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From
     if !topic.exists().await? {
         return Err(no_table());
     }
-    let (values, mut sieve) = (topic.values(), None);
+    let (values, mut filter) = (topic.values(), None);
     if request.condition != Condition::All {
         check_has_fields(values)?;
-        sieve = Some(WatchFilter::new(
+        filter = Some(WatchFilter::new(
             &request.condition,
             AsStored::new(values, request.in_key.clone()),
             from,
@@ -120,7 +120,7 @@ pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From
     Ok(Source::Changes(Box::new(Watcher {
         watch,
         values,
-        sieve,
+        filter,
         confirmed: None,
     })))
 }
@@ -157,7 +157,7 @@ impl ReplyStream {
                         ((!is_end).then_some(Source::Rows(reader)), encoded(items, encode))
                     });
                     let chunk;
-                    (self.source, chunk) = read.await.map_err(|_| panicked())?;
+                    (self.source, chunk) = read.await.map_err(|_| panic_error())?;
                     let Some(chunk) = chunk else { continue };
                     break chunk;
                 }
@@ -219,7 +219,7 @@ impl ReplyStream {
         let _slot = SearchSlots::for_chunk(self.slots.as_deref()).await;
         let read = spawn_blocking(move || {
             let (mut chunk, mut bytes, started) = (Vec::new(), 0, Instant::now());
-            while bytes < BLOCKS_BYTES && started.elapsed() < CHUNK_TIME {
+            while bytes < BLOCK_CHUNK_BYTES && started.elapsed() < CHUNK_TIME {
                 let blocks = reader.blocks().expect("the caller has checked `has_blocks`");
                 let Some((_, block)) = blocks.next_block()? else {
                     return Ok((None, chunk));
@@ -230,7 +230,7 @@ impl ReplyStream {
             Ok::<_, model::Error>((Some(Source::Rows(reader)), chunk))
         });
         let chunk;
-        (self.source, chunk) = read.await.map_err(|_| panicked())??;
+        (self.source, chunk) = read.await.map_err(|_| panic_error())??;
         self.guard.as_ref().map_or(Ok(()), |guard| guard())?;
         Ok(Some(chunk))
     }
@@ -259,7 +259,7 @@ impl RowReader {
     #[cfg(feature = "sql")]
     fn blocks(&mut self) -> Option<&mut tables::Blocks> {
         match &mut self.rows {
-            RowSource::Matching(matches) if self.is_whole => matches.blocks(),
+            RowSource::Matching(matches) if self.is_full_scan => matches.blocks(),
             _ => None,
         }
     }
@@ -268,7 +268,7 @@ impl RowReader {
     async fn read(&mut self) -> (Vec<Item>, bool) {
         let (mut items, mut bytes, started) = (Vec::new(), 0, Instant::now());
         let is_late = |rows: usize| rows.is_multiple_of(ROWS_PER_CLOCK_READ) && started.elapsed() >= CHUNK_TIME;
-        while self.left > 0 && bytes < CHUNK_BYTES && !is_late(items.len()) {
+        while self.remaining > 0 && bytes < CHUNK_BYTES && !is_late(items.len()) {
             // `next` is pending only to yield.
             let next = poll_fn(|cx| match pin!(self.rows.next()).poll(cx) {
                 Poll::Pending if started.elapsed() < CHUNK_TIME => Poll::Pending,
@@ -281,18 +281,18 @@ impl RowReader {
             };
             match row {
                 Ok(Some(row)) => {
-                    self.left -= 1;
+                    self.remaining -= 1;
                     bytes += row.key.len() + row.value.len() + 40;
                     items.push(Item::Row(row, self.values));
                 }
-                Ok(None) => self.left = 0,
+                Ok(None) => self.remaining = 0,
                 Err(error) => {
-                    self.left = 0;
+                    self.remaining = 0;
                     items.push(Item::Error(error.into()));
                 }
             }
         }
-        (items, self.left == 0)
+        (items, self.remaining == 0)
     }
 }
 
@@ -307,10 +307,10 @@ impl Watcher {
         deadline += self.confirmed.map_or(Duration::ZERO, |_| HEARTBEAT);
         loop {
             // If many changes are filtered out, the wait never times out, so the deadline is checked first.
-            let left = deadline.saturating_duration_since(Instant::now());
-            let waited = match left.is_zero() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let waited = match remaining.is_zero() {
                 true => None,
-                false => tokio::time::timeout(left, self.watch.wait()).await.ok(),
+                false => tokio::time::timeout(remaining, self.watch.wait()).await.ok(),
             };
             let chunk = match waited {
                 None => Some(encode(Chunk(vec![self.event(None)]))),
@@ -339,8 +339,8 @@ impl Watcher {
     fn take_events(&mut self) -> Vec<Item> {
         let mut events = Vec::new();
         while let Some(change) = self.watch.take() {
-            let change = match &mut self.sieve {
-                Some(sieve) => sieve.pass_stored(change),
+            let change = match &mut self.filter {
+                Some(filter) => filter.pass_stored(change),
                 None => Some(change),
             };
             events.extend(change.map(|change| self.event(Some(change))));

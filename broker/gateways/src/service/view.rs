@@ -19,7 +19,7 @@ use crate::authorizer::Permission;
 pub(crate) const VIEW_PARAMS: [&str; 4] = ["min_offset", "fresh", "stale", "timeout_ms"];
 
 impl TableService {
-    /// Holds back a read of a view until it is fresh enough, and fails one of a view that is not running.
+    /// Delays a read of a view until the view is fresh enough. Fails if the view is not running.
     ///
     /// Call it once, on the broker that has the client's request. That broker needs no replica of the view.
     pub(super) async fn check_view(&self, context: RequestContext<'_>, request: &Request) -> Result<()> {
@@ -29,7 +29,8 @@ impl TableService {
         };
         let freshness = freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
         // A topic that this broker does not know may be a view that was just created.
-        let is_plain = || self.authorizer.exists(&table.name) && !is_view(&self.authorizer.node.image(), &table.name);
+        let is_plain =
+            || self.authorizer.topic_exists(&table.name) && !is_view(&self.authorizer.node.image(), &table.name);
         // A follower read needs no leader, and promises no freshness.
         let is_unchecked = || table.reading == Reading::Follower || is_plain();
         if (freshness.is_none() && is_unchecked()) || context.headers.contains_key(&FORWARDED) {
@@ -42,7 +43,7 @@ impl TableService {
             Operation::Watch(watch) if matches!(watch.from, model::From::Current) => None,
             _ => return Ok(()),
         };
-        if !self.knows_view(&table.name).await? {
+        if !self.is_existing_view(&table.name).await? {
             if freshness.is_none() || matches!(operation, Operation::Watch(_)) {
                 return Ok(());
             }
@@ -64,7 +65,8 @@ impl TableService {
             .await?)
     }
 
-    /// The rows of a view that is not running stay unchanged, so a transaction's conditions on them would always hold.
+    /// Checks that the views that a transaction reads are running. A stopped view never changes, so conflict checks on
+    /// it would always pass.
     async fn check_views_read_by(&self, transaction: &Transaction) -> Result<()> {
         let mut names = BTreeSet::new();
         let read = transaction.reads.iter().map(|it| &it.topic);
@@ -83,9 +85,9 @@ impl TableService {
     /// Describes a view, after waiting for the freshness that the URL's `query` asks for.
     pub(crate) async fn describe_view(&self, caller: &Caller, name: &str, query: Option<&str>) -> Result<Value> {
         self.check_acls_current(caller)?;
-        let allowed = self.authorizer.of_table(caller, Permission::Describe, name, true);
+        let allowed = self.authorizer.check_table(caller, Permission::Describe, name, true);
         allowed.map_err(ApiError::forbidden)?;
-        if !self.knows_view(name).await? {
+        if !self.is_existing_view(name).await? {
             return Err(ApiError::new(404, "not_found", format!("view '{name}' does not exist")));
         }
         if let Some(freshness) = freshness(query)? {
@@ -95,7 +97,11 @@ impl TableService {
         let mut view: Value = serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()))?;
         let (image, [owner, _]) = (self.authorizer.node.image(), VIEW_OWNER_SETTINGS);
         view["owner"] = image.overrides(ResourceType::Topic, name).get(owner).cloned().into();
-        let may_read = |topic: &str| self.authorizer.of_table(caller, Permission::Read, topic, false).is_ok();
+        let may_read = |topic: &str| {
+            self.authorizer
+                .check_table(caller, Permission::Read, topic, false)
+                .is_ok()
+        };
         if !may_read(name) {
             view["recent_skips"] = Value::Array(Vec::new());
         }
@@ -108,12 +114,12 @@ impl TableService {
     /// Describes the views that the caller may see, as `{"views":[...]}`. `source=TOPIC` in the URL's `query` selects those of one topic.
     pub(crate) async fn list_views(&self, caller: &Caller, query: Option<&str>) -> Result<Value> {
         self.check_acls_current(caller)?;
-        // Without a controller, this broker's metadata has to do.
+        // If no controller is reachable, falls back to the local metadata.
         let _ = self.tables.know_newest().await;
         let image = self.authorizer.node.image().clone();
         let is_visible = |name: &&str| {
             self.authorizer
-                .of_table(caller, Permission::Describe, name, false)
+                .check_table(caller, Permission::Describe, name, false)
                 .is_ok()
         };
         let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
@@ -140,8 +146,8 @@ impl TableService {
     }
 
     /// Whether a topic is a view. It may have just been created through another broker.
-    async fn knows_view(&self, name: &str) -> Result<bool> {
-        if !self.authorizer.exists(name) {
+    async fn is_existing_view(&self, name: &str) -> Result<bool> {
+        if !self.authorizer.topic_exists(name) {
             self.tables.know_newest().await?;
         }
         Ok(is_view(&self.authorizer.node.image(), name))
@@ -154,7 +160,7 @@ impl TableService {
     }
 }
 
-/// Removes what a description says about the contents of source records.
+/// Removes the contents of source records from a view's description.
 fn redact(view: &mut Value) {
     let redact_reason = |it: &mut Value| it["reason"] = it["reason"].as_str().map(redact_view_reason).into();
     redact_reason(view);

@@ -17,19 +17,19 @@ use super::source::{CallerCatalog, Catalog};
 use crate::TableAuthorizer;
 use crate::service::TableService;
 
-/// Answers queries.
+/// The SQL engine, and the catalog that it queries.
 pub struct Sql {
     engine: Engine,
     topics: Catalog,
 }
 
 impl Sql {
-    /// Over these tables, and the topics of all nodes. Nothing is started before the first query.
+    /// Creates an engine over `tables` and all topics of the cluster. It starts lazily, on the first query.
     pub fn new(
         config: &DoorsConfig,
         tables: Arc<Tables>,
         authorizer: Arc<TableAuthorizer>,
-        inside: Arc<InternalClient>,
+        client: Arc<InternalClient>,
         registry: Arc<Registry>,
     ) -> Self {
         let engine = Engine::new(Limits {
@@ -38,18 +38,18 @@ impl Sql {
             time: Duration::from_millis(config.sql_timeout_ms),
         });
         let topics = Catalog {
-            service: Arc::new(TableService::new(tables, authorizer, false, inside.clone()).without_limits()),
-            inside,
+            service: Arc::new(TableService::new(tables, authorizer, false, client.clone()).without_limits()),
+            client,
             registry,
         };
         Sql { engine, topics }
     }
 
-    /// Answers one query as JSON.
+    /// Runs one query and returns its result as JSON.
     pub(crate) async fn json(&self, caller: Caller, query: &str) -> Result<Vec<u8>, ApiError> {
         let source = CallerCatalog::new(self.topics.clone(), caller, None);
         self.engine.json(Arc::new(source), query).await.map_err(|error| {
-            let (status, word) = match error.fault {
+            let (status, code) = match error.fault {
                 Fault::NoTopic => (404, "not_found"),
                 Fault::Denied => (403, "forbidden"),
                 Fault::TooLarge => (413, "too_large"),
@@ -59,12 +59,12 @@ impl Sql {
                 Fault::Internal => (500, "internal"),
                 _ => (400, "invalid"),
             };
-            ApiError::new(status, word, error.message)
+            ApiError::new(status, code, error.message)
         })
     }
 
-    /// Serves a client of PostgreSQL's protocol that is let in, and has begun with these settings.
-    pub(crate) async fn converse(
+    /// Serves an authenticated PostgreSQL connection. `settings` are its startup parameters.
+    pub(crate) async fn serve_postgres(
         &self,
         stream: HandedOver,
         caller: Caller,
@@ -76,7 +76,7 @@ impl Sql {
         sql::postgres::serve(&self.engine, stream, Arc::new(source), settings, idle).await;
     }
 
-    /// Calls off the query of the session with this key.
+    /// Cancels the running query of the session with this cancel key.
     pub(crate) fn cancel(&self, key: [u8; 8]) {
         sql::postgres::cancel(&self.engine, key);
     }

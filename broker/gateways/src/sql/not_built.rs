@@ -13,14 +13,14 @@ use weir_registry::Registry;
 
 use crate::{TableAuthorizer, postgres};
 
-const ABSENT: &str = "this broker was built without SQL: run Weir's Debian package or image, or build it with \
-                      `cargo build --release -p weir-broker --features sql`";
+const NOT_BUILT: &str = "this broker was built without SQL: run Weir's Debian package or image, or build it with \
+                         `cargo build --release -p weir-broker --features sql`";
 
-/// Answers every query with how to get a broker that could.
+/// Rejects every query, with instructions for getting a build that has SQL.
 pub struct Sql;
 
 impl Sql {
-    /// It needs nothing of what the engine does.
+    /// Takes the same arguments as the real engine, and ignores them.
     pub fn new(
         _: &DoorsConfig,
         _: Arc<Tables>,
@@ -32,11 +32,17 @@ impl Sql {
     }
 
     pub(crate) async fn json(&self, _: Caller, _: &str) -> Result<Vec<u8>, ApiError> {
-        Err(ApiError::new(501, "not_built", ABSENT))
+        Err(ApiError::new(501, "not_built", NOT_BUILT))
     }
 
-    pub(crate) async fn converse(&self, mut stream: HandedOver, _: Caller, _: &[(String, String)], _: Arc<Control>) {
-        let _ = postgres::refuse(&mut stream, "0A000", ABSENT).await;
+    pub(crate) async fn serve_postgres(
+        &self,
+        mut stream: HandedOver,
+        _: Caller,
+        _: &[(String, String)],
+        _: Arc<Control>,
+    ) {
+        let _ = postgres::send_fatal(&mut stream, "0A000", NOT_BUILT).await;
     }
 
     pub(crate) fn cancel(&self, _: [u8; 8]) {}

@@ -12,8 +12,7 @@ use weir_network::authentication::Caller;
 use super::source::unavailable;
 use crate::service::{Outcome, ReplyStream, TableService, unexpected_reply};
 
-/// A read in progress.
-enum Next {
+enum ScanState {
     Request(Box<Find>),
     Stream(Box<ReplyStream>),
     Blocks(Box<ReplyStream>),
@@ -30,11 +29,11 @@ struct Scan {
 
 pub(super) async fn read(service: Arc<TableService>, caller: Caller, table: String, find: Find) -> Result<Chunks> {
     let layout = tables::Layout::of(&service.authorizer.node.image(), &table);
-    // No row has a key that is invalid for its table.
+    // A key that is invalid for the table cannot match any row.
     if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) {
         return Ok(stream::empty().boxed());
     }
-    let start = (Scan { service, caller, table }, Next::Request(Box::new(find)));
+    let start = (Scan { service, caller, table }, ScanState::Request(Box::new(find)));
     let chunks = stream::try_unfold(start, async |(scan, next)| {
         let chunk = scan.advance(next).await.map_err(|error| match error.status {
             403 => Fault::Denied.because(error.field("message")),
@@ -46,22 +45,22 @@ pub(super) async fn read(service: Arc<TableService>, caller: Caller, table: Stri
 }
 
 impl Scan {
-    async fn advance(&self, mut next: Next) -> Result<Option<(Records, Next)>, ApiError> {
+    async fn advance(&self, mut next: ScanState) -> Result<Option<(Records, ScanState)>, ApiError> {
         loop {
             let mut find = match next {
-                Next::End => return Ok(None),
-                Next::Stream(mut stream) => {
+                ScanState::End => return Ok(None),
+                ScanState::Stream(mut stream) => {
                     let records = stream.next(records).await?.transpose()?;
-                    return Ok(records.map(|records| (records, Next::Stream(stream))));
+                    return Ok(records.map(|records| (records, ScanState::Stream(stream))));
                 }
-                Next::Blocks(mut stream) => {
+                ScanState::Blocks(mut stream) => {
                     let rows = stream
                         .next_blocks()
                         .await?
                         .map(|it| Records::Shared(Box::new(Blocks(it))));
-                    return Ok(rows.map(|rows| (rows, Next::Blocks(stream))));
+                    return Ok(rows.map(|rows| (rows, ScanState::Blocks(stream))));
                 }
-                Next::Request(find) => find,
+                ScanState::Request(find) => find,
             };
             let operation = match find.key.take() {
                 Some(key) => Operation::Get {
@@ -74,21 +73,25 @@ impl Scan {
             match self.service.read(&self.caller, &request).await? {
                 Outcome::Stream(mut stream) => {
                     next = match stream.has_blocks() {
-                        true => Next::Blocks(stream),
-                        false => Next::Stream(stream),
+                        true => ScanState::Blocks(stream),
+                        false => ScanState::Stream(stream),
                     }
                 }
                 Outcome::Reply(Reply::Rows(rows, _)) => {
                     return Ok(Some((
                         rows.into_iter().flatten().map(|(row, _)| record(row)).collect(),
-                        Next::End,
+                        ScanState::End,
                     )));
                 }
                 Outcome::Reply(Reply::Page(page)) => {
                     find.limit = find.limit.map(|limit| limit.saturating_sub(page.rows.len()));
                     find.after = page.next.map(|next| next.parse()).transpose()?;
                     let has_more = find.after.is_some() && find.limit != Some(0);
-                    let next = if has_more { Next::Request(find) } else { Next::End };
+                    let next = if has_more {
+                        ScanState::Request(find)
+                    } else {
+                        ScanState::End
+                    };
                     return Ok(Some((page.rows.into_iter().map(record).collect(), next)));
                 }
                 _ => return Err(unexpected_reply()),

@@ -9,30 +9,30 @@ use weir_registry::Registry;
 
 use super::source::unavailable;
 
-/// Reads the values of one scan.
+/// Decodes the values of one scan.
 pub(super) struct SchemaDecoder {
     registry: Arc<Registry>,
-    /// Whether all that was registered before the scan began is known here.
-    knows_all: bool,
+    /// Whether the local registry has all schemas registered before the scan began.
+    is_caught_up: bool,
 }
 
 impl SchemaDecoder {
     pub(super) fn new(registry: Arc<Registry>) -> Self {
         SchemaDecoder {
             registry,
-            knows_all: false,
+            is_caught_up: false,
         }
     }
 
-    /// What only looks as if it had a schema stays the bytes that it is.
-    pub(super) async fn read(&mut self, records: &mut [Record]) -> Result<()> {
+    /// Replaces schema-framed values with JSON. Values that fail to decode are left unchanged.
+    pub(super) async fn decode(&mut self, records: &mut [Record]) -> Result<()> {
         for value in records.iter_mut().filter_map(|record| record.value.as_mut()) {
             if schemas::framed(value).is_none() {
                 continue;
             }
-            if !self.knows_all {
+            if !self.is_caught_up {
                 self.registry.catch_up().await.map_err(unavailable)?;
-                self.knows_all = true;
+                self.is_caught_up = true;
             }
             if let Some(Ok(json)) = self.registry.json_of(value).await {
                 *value = json.into();

@@ -28,32 +28,32 @@ use crate::TableAuthorizer;
 use crate::authorizer::Permission;
 use crate::service::TableService;
 
-/// So long a partition without a leader is waited for.
+/// How long to wait for a partition to get a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
-/// Of a fetch, of which some wait to be decoded.
+/// Maximum size of a fetch. Several may be buffered for decoding.
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// All topics.
+/// Access to all topics, shared by all callers.
 #[derive(Clone)]
 pub(super) struct Catalog {
     pub(super) service: Arc<TableService>,
-    pub(super) inside: Arc<InternalClient>,
+    pub(super) client: Arc<InternalClient>,
     pub(super) registry: Arc<Registry>,
 }
 
-/// The topics of one caller.
+/// The catalog, filtered by one caller's ACLs.
 pub(super) struct CallerCatalog {
-    all: Catalog,
+    catalog: Catalog,
     caller: Caller,
-    /// Of a connection that pays for each query here.
+    /// Set for PostgreSQL connections, which are throttled before each query.
     throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>,
     kafka: OnceCell<Arc<client::Cluster>>,
 }
 
 impl CallerCatalog {
-    pub(super) fn new(all: Catalog, caller: Caller, throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>) -> Self {
+    pub(super) fn new(catalog: Catalog, caller: Caller, throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>) -> Self {
         CallerCatalog {
-            all,
+            catalog,
             caller,
             throttle,
             kafka: OnceCell::new(),
@@ -61,14 +61,14 @@ impl CallerCatalog {
     }
 
     fn may_describe(&self, name: &str) -> bool {
-        self.all
+        self.catalog
             .service
             .authorizer
-            .of_table(&self.caller, Permission::Describe, name, false)
+            .check_table(&self.caller, Permission::Describe, name, false)
             .is_ok()
     }
 
-    fn described(&self, image: &Image, topic: &image::Topic) -> Topic {
+    fn describe(&self, image: &Image, topic: &image::Topic) -> Topic {
         let is_table = says_table(image.overrides(ResourceType::Topic, &topic.name));
         let layout = tables::Layout::of(image, &topic.name);
         Topic {
@@ -78,7 +78,7 @@ impl CallerCatalog {
             is_table,
             has_json_rows: is_table && layout.values == model::Values::Json && !layout.by_schema,
             indexes: if is_table {
-                self.all.service.tables.indexes(&topic.name)
+                self.catalog.service.tables.indexes(&topic.name)
             } else {
                 Vec::new()
             },
@@ -88,7 +88,7 @@ impl CallerCatalog {
     async fn kafka(&self) -> Result<Arc<client::Cluster>> {
         let connected = self
             .kafka
-            .get_or_try_init(|| self.all.inside.kafka("weir-sql", LEADER_TIMEOUT));
+            .get_or_try_init(|| self.catalog.client.kafka("weir-sql", LEADER_TIMEOUT));
         connected.await.cloned().map_err(unavailable)
     }
 
@@ -107,7 +107,7 @@ impl CallerCatalog {
             offsets.into_iter().map(position).collect(),
             options,
         );
-        let values = SchemaDecoder::new(self.all.registry.clone());
+        let values = SchemaDecoder::new(self.catalog.registry.clone());
         Ok(stream::try_unfold((consumer, values), next_records).boxed())
     }
 }
@@ -130,28 +130,28 @@ impl Source for CallerCatalog {
     }
 
     fn topics(&self) -> Vec<Topic> {
-        let image = self.all.service.authorizer.node.image();
-        // The broker's own are read by who names them.
+        let image = self.catalog.service.authorizer.node.image();
+        // Internal topics are not listed, but can be queried by name.
         let listed = image
             .topics()
             .filter(|it| !it.name.starts_with("__") && self.may_describe(&it.name));
-        listed.map(|topic| self.described(&image, topic)).collect()
+        listed.map(|topic| self.describe(&image, topic)).collect()
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
         if !self.may_describe(name) {
             return Ok(None);
         }
-        if !self.all.service.authorizer.exists(name) {
-            // Another node may have made it just now: this waits for the newest metadata.
-            self.all.service.tables.know_newest().await.map_err(unavailable)?;
+        if !self.catalog.service.authorizer.topic_exists(name) {
+            // The topic may have just been created through another node, so this waits for the latest metadata.
+            self.catalog.service.tables.know_newest().await.map_err(unavailable)?;
         }
-        let image = self.all.service.authorizer.node.image();
-        Ok(image.topic(name).map(|topic| self.described(&image, topic)))
+        let image = self.catalog.service.authorizer.node.image();
+        Ok(image.topic(name).map(|topic| self.describe(&image, topic)))
     }
 
-    fn may_read(&self, name: &str, audits: bool) -> Result<()> {
-        may_read(&self.all.service.authorizer, &self.caller, name, audits)
+    fn may_read(&self, name: &str, audit: bool) -> Result<()> {
+        may_read(&self.catalog.service.authorizer, &self.caller, name, audit)
     }
 
     async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
@@ -160,12 +160,12 @@ impl Source for CallerCatalog {
             At::End => OffsetSpec::Latest,
             At::Time(time) => OffsetSpec::Time(time),
         };
-        let asked: Vec<_> = (0..topic.partitions)
+        let request: Vec<_> = (0..topic.partitions)
             .map(|it| ((topic.name.clone(), it), wanted))
             .collect();
         let (kafka, runtime) = (self.kafka().await?, Handle::current());
-        // What the client asks again and again cannot go from thread to thread.
-        let found = tokio::task::spawn_blocking(move || runtime.block_on(kafka.offsets(&asked, true)));
+        // The Kafka client's retry future is not `Send`, so it runs on a blocking thread.
+        let found = tokio::task::spawn_blocking(move || runtime.block_on(kafka.offsets(&request, true)));
         let found = found.await.map_err(unavailable)?.map_err(unavailable)?;
         if found.len() != topic.partitions as usize {
             return Err(unavailable(format!(
@@ -177,7 +177,7 @@ impl Source for CallerCatalog {
     }
 
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
-        let (service, caller, name) = (self.all.service.clone(), self.caller.clone(), topic.name.clone());
+        let (service, caller, name) = (self.catalog.service.clone(), self.caller.clone(), topic.name.clone());
         let records = match wanted {
             Wanted::Rows(find) => rows::read(service.clone(), caller.clone(), name.clone(), *find).await?,
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
@@ -187,14 +187,14 @@ impl Source for CallerCatalog {
     }
 }
 
-fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audits: bool) -> Result<()> {
-    let allowed = authorizer.of_table(caller, Permission::Read, name, audits);
+fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audit: bool) -> Result<()> {
+    let allowed = authorizer.check_table(caller, Permission::Read, name, audit);
     allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
 }
 
-type Reading = (Consumer, SchemaDecoder);
+type ReadState = (Consumer, SchemaDecoder);
 
-async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Records, Reading)>> {
+async fn next_records((mut consumer, mut values): ReadState) -> Result<Option<(Records, ReadState)>> {
     let Some(chunk) = consumer.next().await.map_err(unavailable)? else {
         return Ok(None);
     };
@@ -208,7 +208,7 @@ async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Rec
         headers: record.headers.into_iter().map(|it| (it.key, it.value)).collect(),
     });
     let mut records: Vec<_> = records.collect();
-    values.read(&mut records).await?;
+    values.decode(&mut records).await?;
     Ok(Some((Records::Owned(records), (consumer, values))))
 }
 

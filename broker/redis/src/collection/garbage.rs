@@ -1,22 +1,25 @@
 //! Removes a range of any size with a few writes. Its pages are detached from the tree and listed in the collection's garbage record.
 //! The sweeper and later writes delete those pages and their elements.
 //!
-//! Invariant: an element exists if and only if the tree has its entry. Only a collection with a garbage record has other element records.
-//! Invariant: detached pages never change, and the garbage record is written after the deletions that it no longer lists.
+//! Invariant: an element exists if and only if the tree has its entry. Stale element records exist only in a collection
+//! with a garbage record.
+//!
+//! Invariant: detached pages never change, and a page is removed from the garbage record only after it has been
+//! deleted.
 
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
 
 use super::page::Page;
-use super::{Collection, Kind, id_in, number_of};
+use super::{Collection, Kind, collection_id, number_of};
 use crate::layout::{self, Id};
 use crate::rows::{Done, Halt, Read, Rows};
 
-/// Up to this many elements are always deleted at once.
-const FEW: u64 = 16;
-/// Up to this many are deleted at once if the batch has room.
-const SOME: u64 = 512;
+/// Ranges of up to this many elements are always deleted immediately.
+const ALWAYS_DELETE_INLINE: u64 = 16;
+/// Ranges of up to this many elements are deleted immediately if the batch is still small.
+const MAX_DELETE_INLINE: u64 = 512;
 
 /// Deletes about `limit` records that were trimmed off a collection. Returns how many it has deleted; 0 if none were left.
 pub fn collect_garbage(rows: &mut dyn Rows, id: &Id, limit: usize) -> Result<usize, Halt> {
@@ -27,15 +30,15 @@ pub fn collect_garbage(rows: &mut dyn Rows, id: &Id, limit: usize) -> Result<usi
     // A list never reuses the key of an element, so concurrent writes to it do not matter.
     if head
         .as_ref()
-        .and_then(Collection::of)
+        .and_then(Collection::from_head)
         .is_some_and(|it| it.kind != Kind::List)
     {
         head = rows.read(&owner.value, Read::Rests)?;
     }
     match head
-        .filter(|head| id_in(&head.value) == Some(*id))
+        .filter(|head| collection_id(&head.value) == Some(*id))
         .as_ref()
-        .and_then(Collection::of)
+        .and_then(Collection::from_head)
     {
         Some(collection) => collection.collect(rows, limit),
         None => Ok(0),
@@ -48,28 +51,28 @@ pub fn is_garbage_record(key: &[u8], id: &Id) -> bool {
 }
 
 impl Collection {
-    /// Removes the elements of some ranks.
+    /// Removes the elements in a range of ranks.
     pub(crate) fn remove_range(&mut self, rows: &mut dyn Rows, ranks: Range<u64>) -> Done {
         let count = ranks.end.saturating_sub(ranks.start);
         let can_detach = match self.kind {
             Kind::List | Kind::Stream => true,
-            // Earlier releases would take the record of a trimmed member for a member.
+            // Earlier releases would mistake the record of a trimmed member for a live member.
             Kind::Sorted => rows.has_level_2(),
             Kind::Hash | Kind::Set => false,
         };
-        if !can_detach || count <= FEW || count <= SOME && rows.has_room() {
+        if !can_detach || count <= ALWAYS_DELETE_INLINE || count <= MAX_DELETE_INLINE && rows.has_room() {
             return ranks.rev().try_for_each(|rank| self.remove(rows, rank).map(drop));
         }
         let key = layout::garbage(&self.pages.id);
         let mut pages = rows
             .read(&key, Read::Rests)?
-            .map_or(Vec::new(), |row| numbers(&row.value));
+            .map_or(Vec::new(), |row| decode_page_numbers(&row.value));
         pages.extend(self.pages.detach(rows, &mut self.root, ranks)?);
         (self.has_changed, self.has_garbage) = (true, Some(true));
-        rows.put(&key, encode(&pages), None)
+        rows.put(&key, encode_page_numbers(&pages), None)
     }
 
-    /// Whether records of removed elements may exist. It must be asked before such a record is read.
+    /// Whether records of removed elements may still exist. Call this before reading an element record.
     pub(super) fn has_garbage(&mut self, rows: &mut dyn Rows) -> Result<bool, Halt> {
         if self.has_garbage.is_none() {
             self.has_garbage = Some(rows.read(&layout::garbage(&self.pages.id), Read::Along)?.is_some());
@@ -77,10 +80,11 @@ impl Collection {
         Ok(self.has_garbage == Some(true))
     }
 
-    /// Lets a write delete one leaf's garbage. The sweeper cannot keep up with a collection that changes all the time.
-    pub(super) fn collect_some(&mut self, rows: &mut dyn Rows) -> Done {
+    /// Deletes one leaf's garbage as part of a write, because the sweeper keeps conflicting with a frequently written
+    /// collection.
+    pub(super) fn collect_incrementally(&mut self, rows: &mut dyn Rows) -> Done {
         if matches!(self.kind, Kind::Sorted | Kind::Stream) && rows.has_room() && self.has_garbage(rows)? {
-            self.collect(rows, FEW as usize)?;
+            self.collect(rows, ALWAYS_DELETE_INLINE as usize)?;
         }
         Ok(())
     }
@@ -90,12 +94,12 @@ impl Collection {
         let Some(row) = rows.read(&list, Read::Rests)? else {
             return Ok(0);
         };
-        let (mut pages, mut deleted) = (numbers(&row.value), 0);
+        let (mut pages, mut deleted) = (decode_page_numbers(&row.value), 0);
         while deleted < limit
             && let Some(number) = pages.pop()
         {
             let key = layout::page(&self.pages.id, number);
-            match rows.read(&key, Read::Along)?.and_then(|row| Page::read(row.value)) {
+            match rows.read(&key, Read::Along)?.and_then(|row| Page::decode(row.value)) {
                 Some(page) if page.height > 0 => pages.extend(page.items.iter().map(|item| item.page)),
                 Some(leaf) => deleted += self.delete_elements(rows, &leaf)?,
                 None => {}
@@ -103,7 +107,7 @@ impl Collection {
             rows.put(&key, None, None)?;
             deleted += 1;
         }
-        rows.put(&list, encode(&pages), None)?;
+        rows.put(&list, encode_page_numbers(&pages), None)?;
         Ok(deleted)
     }
 
@@ -112,13 +116,13 @@ impl Collection {
         let (Some(first), Some(last)) = (leaf.items.first(), leaf.items.last()) else {
             return Ok(0);
         };
-        let may_be_live = self.kind != Kind::List && self.has_any(rows, &first.first, &last.first)?;
+        let may_be_live = self.kind != Kind::List && self.has_entry_in(rows, &first.first, &last.first)?;
         let mut deleted = 0;
         for entry in leaf.items.iter().map(|item| &item.first) {
-            let key = self.key_of(entry);
+            let key = self.element_key(entry);
             let has_score = |row: tables::Row| number_of(&row.value) == number_of(entry);
             let is_replaced = self.kind == Kind::Sorted && !rows.read(&key, Read::Along)?.is_some_and(has_score);
-            if is_replaced || may_be_live && self.has_any(rows, entry, entry)? {
+            if is_replaced || may_be_live && self.has_entry_in(rows, entry, entry)? {
                 continue;
             }
             rows.put(&key, None, None)?;
@@ -127,18 +131,18 @@ impl Collection {
         Ok(deleted)
     }
 
-    /// Whether the tree has an entry between these two, inclusive. Not for lists, whose entries are not sorted.
-    pub(super) fn has_any(&self, rows: &mut dyn Rows, first: &[u8], last: &[u8]) -> Result<bool, Halt> {
+    /// Whether the tree has an entry in `first..=last`. Not for lists, whose entries are not sorted.
+    pub(super) fn has_entry_in(&self, rows: &mut dyn Rows, first: &[u8], last: &[u8]) -> Result<bool, Halt> {
         let rank = self.rank(rows, |entry| entry < first)?;
         Ok(rank < self.len() && self.entry(rows, rank)?[..] <= *last)
     }
 }
 
-fn numbers(record: &[u8]) -> Vec<u64> {
+fn decode_page_numbers(record: &[u8]) -> Vec<u64> {
     record.chunks_exact(8).map(number_of).collect()
 }
 
-fn encode(pages: &[u64]) -> Option<Bytes> {
+fn encode_page_numbers(pages: &[u64]) -> Option<Bytes> {
     let mut record = Vec::with_capacity(8 * pages.len());
     pages.iter().for_each(|number| record.put_u64(*number));
     (!pages.is_empty()).then(|| record.into())

@@ -1,34 +1,35 @@
-//! Named elements: those of hashes, sets and sorted sets. An entry is a number and the name, a record that number and the value.
-//! The number says when the element came, or what its score is; entries are in the order of their bytes.
+//! The elements of hashes, sets and sorted sets. A tree entry is an 8-byte number plus the name; the element's record
+//! is that number plus the value. The number is the insertion sequence number or the encoded score. Entries are sorted
+//! bytewise.
 
 use bytes::{Buf, Bytes};
 
-use super::{Collection, DAMAGED, Kind};
+use super::{CORRUPT, Collection, Kind};
 use crate::layout;
 use crate::rows::{Done, Halt, Read, Rows};
 
-/// Bytes of a name: some have to fit into a page.
-const LONGEST_NAME: usize = 128 << 10;
+/// Limited so that several names fit in one page.
+const MAX_NAME_BYTES: usize = 128 << 10;
 
-/// The number that an entry begins with.
+/// The 8-byte prefix of an entry: its sequence number or encoded score.
 pub(crate) fn number_of(mut entry: &[u8]) -> u64 {
     entry.try_get_u64().unwrap_or_default()
 }
 
-/// What stands behind that number.
+/// The bytes after the 8-byte prefix: an entry's name or a record's value.
 pub(crate) fn name_of(entry: &[u8]) -> &[u8] {
     entry.get(8..).unwrap_or_default()
 }
 
-fn joined(number: u64, bytes: &[u8]) -> Bytes {
+fn prefixed(number: u64, bytes: &[u8]) -> Bytes {
     [&number.to_be_bytes(), bytes].concat().into()
 }
 
 impl Collection {
-    /// The number and the value of an element.
+    /// Returns an element's sequence number (or encoded score) and its value.
     pub(crate) fn get(&mut self, rows: &mut dyn Rows, name: &[u8]) -> Result<Option<(u64, Bytes)>, Halt> {
         let found = self.lookup(rows, name)?;
-        self.count_read(found.as_ref().map_or(&[], |(_, value)| value))?;
+        self.charge_read(found.as_ref().map_or(&[], |(_, value)| value))?;
         Ok(found)
     }
 
@@ -40,10 +41,10 @@ impl Collection {
         let Some(mut row) = rows.read(&layout::element(&self.pages.id, name), Read::Along)? else {
             return Ok(None);
         };
-        let number = row.value.try_get_u64().map_err(|_| DAMAGED)?;
+        let number = row.value.try_get_u64().map_err(|_| CORRUPT)?;
         if may_be_trimmed {
-            let entry = joined(number, name);
-            if !self.has_any(rows, &entry, &entry)? {
+            let entry = prefixed(number, name);
+            if !self.has_entry_in(rows, &entry, &entry)? {
                 return Ok(None);
             }
         }
@@ -55,30 +56,30 @@ impl Collection {
         self.rank(rows, |entry| (number_of(entry), name_of(entry)) < (number, name))
     }
 
-    /// Adds an element that is not there.
+    /// Inserts an element, which must not exist yet.
     pub(crate) fn add(&mut self, rows: &mut dyn Rows, number: u64, name: &[u8], value: &[u8]) -> Done {
-        if name.len() > LONGEST_NAME {
+        if name.len() > MAX_NAME_BYTES {
             return Err("ERR field or member exceeds 128 KiB".into());
         }
         let rank = self.rank_of(rows, number, name)?;
-        self.insert(rows, rank, joined(number, name), joined(number, value))
+        self.insert(rows, rank, prefixed(number, name), prefixed(number, value))
     }
 
-    /// Gives an element a value, and puts it last if it is new; whether it is.
+    /// Sets an element's value, appending the element if it is new. Returns whether it is new.
     pub(crate) fn set(&mut self, rows: &mut dyn Rows, name: &[u8], value: &[u8]) -> Result<bool, Halt> {
         let before = self.lookup(rows, name)?;
         match before {
-            Some((number, _)) => self.set_value(rows, &joined(number, name), joined(number, value))?,
+            Some((number, _)) => self.set_value(rows, &prefixed(number, name), prefixed(number, value))?,
             None => {
-                let number = self.number();
+                let number = self.next_number();
                 self.add(rows, number, name, value)?;
             }
         }
         Ok(before.is_none())
     }
 
-    /// Takes an element out; whether it was there.
-    pub(crate) fn unset(&mut self, rows: &mut dyn Rows, name: &[u8]) -> Result<bool, Halt> {
+    /// Removes an element. Returns whether it existed.
+    pub(crate) fn remove_named(&mut self, rows: &mut dyn Rows, name: &[u8]) -> Result<bool, Halt> {
         let Some((number, _)) = self.lookup(rows, name)? else {
             return Ok(false);
         };

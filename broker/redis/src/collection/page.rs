@@ -1,31 +1,31 @@
-//! A page of a collection's order, and its bytes.
+//! A B-tree page and its encoding.
 
 use bytes::{Buf, BufMut, Bytes};
 
-/// A page with more items, or with more bytes in some, is split.
+/// A page is split if it has more items than this, or exceeds [`MAX_BYTES`] with at least [`MIN_SPLIT_ITEMS`] items.
 const MAX_ITEMS: usize = 64;
 const MAX_BYTES: usize = 1 << 10;
-const FEWEST_TO_SPLIT: usize = 4;
-/// No tree is higher, and none has more entries below one item.
-const HIGHEST: u8 = 64;
-const MAX_BELOW: u64 = 1 << 48;
+const MIN_SPLIT_ITEMS: usize = 4;
+/// A page with a greater height is corrupt.
+const MAX_HEIGHT: u8 = 64;
+const MAX_SUBTREE_ENTRIES: u64 = 1 << 48;
 
-/// Entries, or the pages that have them.
+/// A leaf of entries, or an inner page of child pointers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Page {
-    /// 0 where it has entries itself.
+    /// 0 for a leaf.
     pub(super) height: u8,
     pub(super) items: Vec<Item>,
 }
 
-/// An entry, or a page below.
+/// An entry in a leaf, or a child pointer in an inner page.
 #[derive(Debug, Clone)]
 pub(super) struct Item {
-    /// The first entry in it.
+    /// The entry itself, or the first entry in the child's subtree.
     pub(super) first: Bytes,
-    /// The number of that page.
+    /// The child's page number.
     pub(super) page: u64,
-    /// How many entries are in it.
+    /// The number of entries in the subtree; 1 in a leaf.
     pub(super) count: u64,
 }
 
@@ -34,8 +34,8 @@ impl Page {
         self.items.iter().map(|item| item.count).sum()
     }
 
-    /// How it stands in the page above. It is not empty.
-    pub(super) fn item(&self, page: u64) -> Item {
+    /// The pointer to this page for its parent. The page must not be empty.
+    pub(super) fn parent_item(&self, page: u64) -> Item {
         Item {
             first: self.items[0].first.clone(),
             page,
@@ -43,50 +43,51 @@ impl Page {
         }
     }
 
-    /// Which item has the entry of a rank, and the rank within it. The last one has those behind the end.
-    pub(super) fn place(&self, mut rank: u64) -> (usize, u64) {
-        let mut place = 0;
-        while place + 1 < self.items.len() && rank >= self.items[place].count {
-            rank -= self.items[place].count;
-            place += 1;
+    /// Returns the index of the child that contains `rank`, and the rank within that child. Ranks past the end map to
+    /// the last child.
+    pub(super) fn locate(&self, mut rank: u64) -> (usize, u64) {
+        let mut index = 0;
+        while index + 1 < self.items.len() && rank >= self.items[index].count {
+            rank -= self.items[index].count;
+            index += 1;
         }
-        (place, rank)
+        (index, rank)
     }
 
-    /// Gives its second half away, if it has too much.
+    /// Splits off the second half if the page is too large.
     pub(super) fn split(&mut self) -> Option<Page> {
         let (len, bytes) = (self.items.len(), self.items.iter().map(|item| item.first.len()));
-        (len > MAX_ITEMS || len >= FEWEST_TO_SPLIT && bytes.sum::<usize>() > MAX_BYTES).then(|| Page {
+        (len > MAX_ITEMS || len >= MIN_SPLIT_ITEMS && bytes.sum::<usize>() > MAX_BYTES).then(|| Page {
             height: self.height,
             items: self.items.split_off(len / 2),
         })
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.put_u8(self.height);
         for item in &self.items {
-            put_number(out, item.first.len() as u64);
+            put_varint(out, item.first.len() as u64);
             out.put_slice(&item.first);
             if self.height > 0 {
-                put_number(out, item.page);
-                put_number(out, item.count);
+                put_varint(out, item.page);
+                put_varint(out, item.count);
             }
         }
     }
 
-    /// `None` where the bytes are no page.
-    pub(super) fn read(mut bytes: Bytes) -> Option<Page> {
-        let height = bytes.try_get_u8().ok().filter(|height| *height <= HIGHEST)?;
+    /// Returns `None` if the page is corrupt.
+    pub(super) fn decode(mut bytes: Bytes) -> Option<Page> {
+        let height = bytes.try_get_u8().ok().filter(|height| *height <= MAX_HEIGHT)?;
         let mut items = Vec::new();
         while !bytes.is_empty() {
-            let len = usize::try_from(number(&mut bytes)?).ok()?;
+            let len = usize::try_from(get_varint(&mut bytes)?).ok()?;
             let first = (len <= bytes.len()).then(|| bytes.split_to(len))?;
             let (page, count) = match height {
                 0 => (0, 1),
-                _ => (number(&mut bytes)?, number(&mut bytes)?),
+                _ => (get_varint(&mut bytes)?, get_varint(&mut bytes)?),
             };
             // Each entry begins with a number of eight bytes.
-            if len < 8 || !(1..MAX_BELOW).contains(&count) || items.len() > MAX_ITEMS {
+            if len < 8 || !(1..MAX_SUBTREE_ENTRIES).contains(&count) || items.len() > MAX_ITEMS {
                 return None;
             }
             items.push(Item { first, page, count });
@@ -95,8 +96,8 @@ impl Page {
     }
 }
 
-/// Seven bits in a byte, the lowest first.
-fn put_number(out: &mut Vec<u8>, mut number: u64) {
+/// Writes an unsigned LEB128 varint.
+fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.put_u8(number as u8 | 0x80);
         number >>= 7;
@@ -104,7 +105,7 @@ fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.put_u8(number as u8);
 }
 
-fn number(bytes: &mut Bytes) -> Option<u64> {
+fn get_varint(bytes: &mut Bytes) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
         let byte = bytes.try_get_u8().ok()?;

@@ -1,8 +1,9 @@
-//! Records that a collection has beside its elements: a sorted map, and a note of a few bytes. Streams keep their consumer groups and
+//! A collection's auxiliary records: a sorted map and a small counters record. Streams keep their consumer groups and
 //! counters there.
 //!
-//! They have the collection's id, so they follow it through a rename and are swept after it. Releases that do not know them ignore them.
-//! Invariant: every change of the map writes its root record, so a turn rests on that record and the head. The head is not written.
+//! They are keyed by the collection's id, so they survive a rename and are swept with it. Earlier releases ignore them.
+//!
+//! Invariant: every change to the map writes its root record but not the head, so a batch's read set needs both.
 
 use std::ops::Range;
 
@@ -10,17 +11,16 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::btree::Pages;
 use super::page::Page;
-use super::{Collection, DAMAGED, MAX_READ, TOO_MANY};
+use super::{CORRUPT, Collection, MAX_READ_ENTRIES, READ_TOO_LARGE};
 use crate::layout::{self, Id};
 use crate::rows::{Done, Halt, Read, Rows};
 
-/// They are named like elements. No entry of a stream has an id of these lengths.
-const ROOT: &[u8] = b"groups";
-const NOTE: &[u8] = b"counters";
+/// Both records are keyed like elements. They cannot collide with stream entries, whose ids have a different length.
+const ROOT_NAME: &[u8] = b"groups";
+const COUNTERS_NAME: &[u8] = b"counters";
 /// The map's pages are numbered from here, far above the collection's own.
 const FIRST_PAGE: u64 = 1 << 62;
-/// Entries that are copied at once.
-const CHUNK: u64 = 1_000;
+const COPY_CHUNK_ENTRIES: u64 = 1_000;
 
 /// A counted B-tree whose pages hold the values too. An entry is a key of at least 8 bytes, the value, and the value's length in 2 bytes.
 pub(crate) struct SideMap {
@@ -38,7 +38,7 @@ impl SideMap {
         }
     }
 
-    /// The number of keys below this one.
+    /// The number of keys less than `key`.
     pub(crate) fn rank(&self, rows: &mut dyn Rows, key: &[u8]) -> Result<u64, Halt> {
         self.pages
             .rank(rows, &self.root, &|entry| entry[..key_len(entry)] < *key)
@@ -51,10 +51,10 @@ impl SideMap {
         Ok(start..end.max(start))
     }
 
-    /// The keys and values of some ranks.
+    /// Returns the key-value pairs in a range of ranks.
     pub(crate) fn entries(&self, rows: &mut dyn Rows, ranks: Range<u64>) -> Result<Vec<(Bytes, Bytes)>, Halt> {
-        if ranks.end.saturating_sub(ranks.start) > MAX_READ {
-            return Err(TOO_MANY.into());
+        if ranks.end.saturating_sub(ranks.start) > MAX_READ_ENTRIES {
+            return Err(READ_TOO_LARGE.into());
         }
         let mut found = (Vec::new(), 0);
         self.pages.range(rows, &self.root, ranks, &mut found)?;
@@ -103,9 +103,9 @@ impl SideMap {
             .try_for_each(|rank| self.pages.remove(rows, &mut self.root, rank).map(drop))
     }
 
-    /// A number that this map has not given before.
-    pub(crate) fn number(&mut self) -> u64 {
-        self.pages.number()
+    /// Allocates a number that is unique within this map.
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.pages.allocate_number()
     }
 
     pub(crate) fn has_changed(&self) -> bool {
@@ -118,9 +118,9 @@ impl SideMap {
         }
         self.pages.save(rows)?;
         let mut record = Vec::new();
-        record.put_u64(self.pages.next);
-        self.root.write(&mut record);
-        rows.put(&layout::element(&self.pages.id, ROOT), Some(record.into()), None)
+        record.put_u64(self.pages.next_number);
+        self.root.encode(&mut record);
+        rows.put(&layout::element(&self.pages.id, ROOT_NAME), Some(record.into()), None)
     }
 }
 
@@ -133,26 +133,26 @@ impl Collection {
     pub(crate) fn side_map(&self, rows: &mut dyn Rows) -> Result<SideMap, Halt> {
         let mut map = SideMap::new(self.pages.id);
         if self.exists()
-            && let Some(mut row) = rows.read(&layout::element(&self.pages.id, ROOT), Read::Rests)?
+            && let Some(mut row) = rows.read(&layout::element(&self.pages.id, ROOT_NAME), Read::Rests)?
         {
             let next = row.value.try_get_u64().ok();
-            map.pages.next = next
+            map.pages.next_number = next
                 .filter(|next| (FIRST_PAGE..1 << 63).contains(next))
-                .ok_or(DAMAGED)?;
-            map.root = Page::read(row.value).ok_or(DAMAGED)?;
+                .ok_or(CORRUPT)?;
+            map.root = Page::decode(row.value).ok_or(CORRUPT)?;
         }
         Ok(map)
     }
 
-    pub(crate) fn note(&self, rows: &mut dyn Rows) -> Result<Option<Bytes>, Halt> {
-        let row = rows.read(&layout::element(&self.pages.id, NOTE), Read::Along)?;
+    pub(crate) fn counters_record(&self, rows: &mut dyn Rows) -> Result<Option<Bytes>, Halt> {
+        let row = rows.read(&layout::element(&self.pages.id, COUNTERS_NAME), Read::Along)?;
         Ok(row.map(|row| row.value))
     }
 
-    /// The note changes only together with the head.
-    pub(crate) fn set_note(&mut self, rows: &mut dyn Rows, note: Bytes) -> Done {
+    /// Also marks the head as changed: the counters are only written together with it.
+    pub(crate) fn set_counters_record(&mut self, rows: &mut dyn Rows, record: Bytes) -> Done {
         self.touch();
-        rows.put(&layout::element(&self.pages.id, NOTE), Some(note), None)
+        rows.put(&layout::element(&self.pages.id, COUNTERS_NAME), Some(record), None)
     }
 
     /// Makes [`Collection::save`] write the head.
@@ -161,13 +161,13 @@ impl Collection {
     }
 
     pub(super) fn copy_side_records(&self, rows: &mut dyn Rows, copy: &mut Collection) -> Done {
-        if let Some(note) = self.note(rows)? {
-            copy.set_note(rows, note)?;
+        if let Some(record) = self.counters_record(rows)? {
+            copy.set_counters_record(rows, record)?;
         }
         let (from, mut to) = (self.side_map(rows)?, SideMap::new(copy.pages.id));
-        to.pages.next = from.pages.next;
-        for start in (0..from.root.count()).step_by(CHUNK as usize) {
-            for (key, value) in from.entries(rows, start..start + CHUNK)? {
+        to.pages.next_number = from.pages.next_number;
+        for start in (0..from.root.count()).step_by(COPY_CHUNK_ENTRIES as usize) {
+            for (key, value) in from.entries(rows, start..start + COPY_CHUNK_ENTRIES)? {
                 to.insert(rows, to.root.count(), &key, &value)?;
             }
         }

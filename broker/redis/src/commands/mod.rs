@@ -1,4 +1,4 @@
-//! The commands that there are, each with the words that it takes, as clients ask for them by `COMMAND`.
+//! The command table: each command's arity, flags, key positions and handler, as `COMMAND` reports them.
 
 mod command_list;
 mod unsupported;
@@ -16,10 +16,10 @@ use super::{blocking, number, sort};
 pub use command_list::COMMANDS;
 pub(crate) use unsupported::unsupported;
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use {Handler as Does, KeyspaceCommand as Whole, ServerHandler as Talk, SessionCommand as Flow};
 
-/// Reads and writes rows, and answers.
+/// A command handler that reads or writes rows and appends its reply.
 pub type OnRows = fn(&mut dyn Rows, &[Bytes], &mut Replies) -> Result<(), Halt>;
 /// Executes a command that accesses no rows. It may run twice.
 pub type ServerHandler = fn(&mut super::server_commands::ServerContext<'_>, &[Bytes], &mut Replies) -> Result<(), Halt>;
@@ -27,13 +27,13 @@ pub type ServerHandler = fn(&mut super::server_commands::ServerContext<'_>, &[By
 /// How a command is executed.
 #[derive(Clone, Copy)]
 pub enum Handler {
-    /// Works on the rows of its keys.
+    /// Accesses the rows of the command's keys.
     Rows(OnRows),
-    /// Needs no rows.
+    /// A connection or server command that accesses no rows.
     Talk(ServerHandler),
-    /// Looks at the whole table.
+    /// Iterates over the whole keyspace.
     Whole(KeyspaceCommand),
-    /// Changes how the next commands are taken.
+    /// Changes the state of the session.
     Flow(SessionCommand),
 }
 
@@ -61,64 +61,66 @@ pub enum SessionCommand {
     Unsubscribe(Source),
 }
 
-/// A command.
+/// An entry of the command table.
 pub struct Command {
-    /// In lower case.
+    /// The name in lower case.
     pub name: &'static str,
-    /// Words with its name; negative: at least so many.
+    /// The arity, including the command name. A negative value is a minimum.
     pub words: i32,
-    /// What it is like, in Redis' words.
+    /// Redis command flags, such as `readonly` or `blocking`.
     pub flags: &'static [&'static str],
-    /// The first key, the last one (negative: from the end), and the step between them; 0 where there is none.
+    /// The positions of the first and last key (negative counts from the end), and the step. All 0 if there are no
+    /// fixed keys.
     pub keys: (i32, i32, i32),
-    /// What it does.
+    /// The handler that executes the command.
     pub does: Handler,
 }
 
-/// So many commands are looked for one by one, which is faster for them.
-const BUSIEST: usize = 10;
-/// No name has so many bytes.
-const LONGEST_NAME: usize = 32;
+/// The first entries of [`COMMANDS`] are searched linearly, which is faster than hashing.
+const HOT_COMMANDS: usize = 10;
+/// Longer than any command name.
+const MAX_NAME_BYTES: usize = 32;
 
 impl Command {
-    /// The command that a client means, if it has as many words as that takes.
-    pub fn of(words: &[Bytes]) -> Result<&'static Command, Halt> {
+    /// Looks up the command named by `args[0]` and checks its arity.
+    pub fn of(args: &[Bytes]) -> Result<&'static Command, Halt> {
         let command =
-            Command::named(&words[0]).ok_or_else(|| unsupported(&words[0]).unwrap_or_else(|| unknown(words)))?;
-        let least = command.words.unsigned_abs() as usize;
-        match words.len() == least || command.words < 0 && words.len() > least {
-            true => crate::streams::check_subcommand(command.name, words).map(|()| command),
-            false => Err(wrong_number(command.name)),
+            Command::by_name(&args[0]).ok_or_else(|| unsupported(&args[0]).unwrap_or_else(|| unknown_command(args)))?;
+        let min_args = command.words.unsigned_abs() as usize;
+        match args.len() == min_args || command.words < 0 && args.len() > min_args {
+            true => crate::streams::check_subcommand(command.name, args).map(|()| command),
+            false => Err(wrong_arity(command.name)),
         }
     }
 
-    pub(crate) fn named(name: &[u8]) -> Option<&'static Command> {
-        static ALL: LazyLock<HashMap<&[u8], &Command>> = LazyLock::new(|| {
+    pub(crate) fn by_name(name: &[u8]) -> Option<&'static Command> {
+        static BY_NAME: LazyLock<HashMap<&[u8], &Command>> = LazyLock::new(|| {
             COMMANDS
                 .iter()
                 .chain(command_list::INTERNAL)
                 .map(|command| (command.name.as_bytes(), command))
                 .collect()
         });
-        let is_it = |command: &&Command| command.name.as_bytes().eq_ignore_ascii_case(name);
-        let busy = COMMANDS[..BUSIEST].iter().find(is_it);
-        busy.or_else(|| {
-            ALL.get(&name.get(..LONGEST_NAME).unwrap_or(name).to_ascii_lowercase()[..])
+        let matches = |command: &&Command| command.name.as_bytes().eq_ignore_ascii_case(name);
+        let hot = COMMANDS[..HOT_COMMANDS].iter().find(matches);
+        hot.or_else(|| {
+            BY_NAME
+                .get(&name.get(..MAX_NAME_BYTES).unwrap_or(name).to_ascii_lowercase()[..])
                 .copied()
         })
     }
 
-    /// Whether it may wait for an element.
+    /// Whether the command may block waiting for an element.
     pub fn blocks(&self) -> bool {
         self.flags.first() == Some(&"blocking")
     }
 
-    /// Whether it runs a script.
+    /// Whether the command runs a Lua script.
     pub fn is_script(&self) -> bool {
         self.name.starts_with("eval")
     }
 
-    /// Whether it reads the keys of the whole table.
+    /// Whether the command iterates over the keyspace.
     pub fn lists_keys(&self) -> bool {
         matches!(self.does, Handler::Whole(_)) || self.name == "randomkey" || self.is_flush()
     }
@@ -128,75 +130,75 @@ impl Command {
         matches!(self.name, "flushdb" | "flushall")
     }
 
-    /// Whether it reads or writes rows by their keys.
+    /// Whether the command accesses rows by key.
     pub fn is_on_rows(&self) -> bool {
         matches!(self.does, Handler::Rows(_))
     }
 
-    /// The keys among its words.
-    pub fn keys<'w>(&self, words: &'w [Bytes]) -> impl Iterator<Item = &'w Bytes> {
+    /// Extracts the keys from the command's arguments.
+    pub fn keys<'w>(&self, args: &'w [Bytes]) -> impl Iterator<Item = &'w Bytes> {
         let (first, last, step) = match self.name {
             "xread" | "xreadgroup" => {
-                let places = blocking::streams(self, words);
+                let indexes = blocking::streams(self, args);
                 (
-                    places.start as i32,
-                    places.end as i32 - 1,
-                    i32::from(!places.is_empty()),
+                    indexes.start as i32,
+                    indexes.end as i32 - 1,
+                    i32::from(!indexes.is_empty()),
                 )
             }
             _ if self.is_script() => {
-                let count = number::whole(&words[2]).unwrap_or_default();
-                (3, 2 + count.clamp(0, words.len() as i64) as i32, 1)
+                let count = number::whole(&args[2]).unwrap_or_default();
+                (3, 2 + count.clamp(0, args.len() as i64) as i32, 1)
             }
             _ => self.keys,
         };
         let last = match last {
-            ..0 => words.len() as i32 + last,
+            ..0 => args.len() as i32 + last,
             last => last,
         };
-        let places = (first..=last).step_by(step.max(1) as usize);
-        places
+        let indexes = (first..=last).step_by(step.max(1) as usize);
+        indexes
             .filter(move |_| step > 0)
-            .filter_map(|place| words.get(place as usize))
-            .chain(&words[self.movable_keys(words)])
+            .filter_map(|index| args.get(index as usize))
+            .chain(&args[self.movable_keys(args)])
     }
 
-    /// The places of further keys, which follow their number or an option. Empty if the arguments are invalid.
-    fn movable_keys(&self, words: &[Bytes]) -> Range<usize> {
+    /// The argument indexes of keys that follow a `numkeys` argument or an option. Empty if the arguments are invalid.
+    fn movable_keys(&self, args: &[Bytes]) -> Range<usize> {
         let first = match self.name {
             _ if self.flags.last() != Some(&"movablekeys") => return 0..0,
             "lmpop" | "zmpop" | "sintercard" | "zunion" | "zinter" | "zdiff" | "zintercard" => 2,
             "blmpop" | "bzmpop" | "zunionstore" | "zinterstore" | "zdiffstore" => 3,
             "sort" => {
-                let destination = sort::Options::parse(words, true).ok().and_then(|it| it.destination);
-                return destination.map_or(0..0, |place| place..place + 1);
+                let destination = sort::Options::parse(args, true).ok().and_then(|it| it.destination);
+                return destination.map_or(0..0, |index| index..index + 1);
             }
             _ => return 0..0,
         };
-        match words.get(first - 1).and_then(|count| number::whole(count)) {
-            Some(count @ 0..) if count as usize <= words.len() - first => first..first + count as usize,
+        match args.get(first - 1).and_then(|count| number::whole(count)) {
+            Some(count @ 0..) if count as usize <= args.len() - first => first..first + count as usize,
             _ => 0..0,
         }
     }
 }
 
-pub(crate) fn wrong_number(command: &str) -> Halt {
+pub(crate) fn wrong_arity(command: &str) -> Halt {
     Halt::Error(format!("ERR wrong number of arguments for '{command}' command").into())
 }
 
-/// Bytes of a client's words in an error.
-const SHOWN: usize = 128;
+/// Maximum bytes of a client's arguments quoted in an error.
+const MAX_QUOTED_BYTES: usize = 128;
 
-fn unknown(words: &[Bytes]) -> Halt {
-    let text = |word: &Bytes| String::from_utf8_lossy(&word[..word.len().min(SHOWN)]).into_owned();
+fn unknown_command(args: &[Bytes]) -> Halt {
+    let text = |arg: &Bytes| String::from_utf8_lossy(&arg[..arg.len().min(MAX_QUOTED_BYTES)]).into_owned();
     let mut others = String::new();
-    for word in &words[1..] {
-        if others.len() >= SHOWN {
+    for arg in &args[1..] {
+        if others.len() >= MAX_QUOTED_BYTES {
             break;
         }
-        others.push_str(&format!("'{}' ", text(word)));
+        others.push_str(&format!("'{}' ", text(arg)));
     }
-    let name = text(&words[0]);
+    let name = text(&args[0]);
     Halt::Error(format!("ERR unknown command '{name}', with args beginning with: {others}").into())
 }
 
@@ -204,33 +206,33 @@ fn unknown(words: &[Bytes]) -> Halt {
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Vec<Bytes> {
+    fn split_args(text: &str) -> Vec<Bytes> {
         text.split(' ')
             .map(|word| Bytes::copy_from_slice(word.as_bytes()))
             .collect()
     }
 
     #[test]
-    fn keys_stand_where_the_table_says() {
+    fn extracts_keys_from_arguments() {
         let keys = |text| {
-            let words = words(text);
+            let words = split_args(text);
             let keys = Command::of(&words).map(|command| command.keys(&words).cloned().collect::<Vec<_>>());
             keys.unwrap()
         };
-        assert_eq!(keys("MSET a 1 b 2"), words("a b"));
-        assert_eq!(keys("del a b c"), words("a b c"));
-        assert_eq!(keys("SET a 1 EX 5"), words("a"));
-        assert_eq!(keys("ZUNIONSTORE a 2 b c WEIGHTS 1 2"), words("a b c"));
-        assert_eq!(keys("BLMPOP 0 2 a b LEFT"), words("a b"));
-        assert_eq!(keys("SORT a BY store STORE b"), words("a b"));
-        assert_eq!(keys("BITOP AND a b"), words("a b"));
+        assert_eq!(keys("MSET a 1 b 2"), split_args("a b"));
+        assert_eq!(keys("del a b c"), split_args("a b c"));
+        assert_eq!(keys("SET a 1 EX 5"), split_args("a"));
+        assert_eq!(keys("ZUNIONSTORE a 2 b c WEIGHTS 1 2"), split_args("a b c"));
+        assert_eq!(keys("BLMPOP 0 2 a b LEFT"), split_args("a b"));
+        assert_eq!(keys("SORT a BY store STORE b"), split_args("a b"));
+        assert_eq!(keys("BITOP AND a b"), split_args("a b"));
         assert!(keys("ZUNION 9223372036854775807 a").is_empty());
         assert!(keys("ping a").is_empty());
     }
 
     #[test]
-    fn names_and_numbers_of_words_are_checked() {
-        let refused = |text| match Command::of(&words(text)) {
+    fn rejects_unknown_commands_and_wrong_arity() {
+        let refused = |text| match Command::of(&split_args(text)) {
             Err(Halt::Error(error)) => error.into_owned(),
             _ => panic!("{text} is taken"),
         };

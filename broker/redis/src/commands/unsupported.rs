@@ -1,6 +1,6 @@
 //! The commands of Redis 7.0 that are not served, each with the reason that clients get.
 
-use crate::elements::is;
+use crate::elements::is_keyword;
 use crate::rows::Halt;
 
 /// Names, separated by spaces, and why they are not served.
@@ -34,13 +34,13 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "each node knows only its own subscribers, so listing them is out of scope",
     ),
 ];
-/// Clients recognize a single server by Redis' own error for these.
-const CLUSTER: &str = "asking cluster readonly readwrite";
+/// Cluster commands get Redis' own error, from which clients detect a standalone server.
+const CLUSTER_COMMANDS: &str = "asking cluster readonly readwrite";
 
 /// The error for a command that Redis has and Weir lacks.
 pub(crate) fn unsupported(name: &[u8]) -> Option<Halt> {
-    let among = |names: &'static str| names.split(' ').find(|known| is(name, known));
-    if among(CLUSTER).is_some() {
+    let among = |names: &'static str| names.split(' ').find(|known| is_keyword(name, known));
+    if among(CLUSTER_COMMANDS).is_some() {
         return Some("ERR This instance has cluster support disabled".into());
     }
     let (name, reason) = UNSUPPORTED

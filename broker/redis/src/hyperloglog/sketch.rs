@@ -1,4 +1,4 @@
-//! A HyperLogLog of 16,384 registers, and its string:
+//! A HyperLogLog with 16,384 registers, and its encoding as a Redis string:
 //!
 //! ```text
 //! header  "HYLL" │ encoding: 0 dense, 1 sparse │ 3 unused bytes │ cached count, 8 bytes; the top bit of the last marks it as stale
@@ -12,9 +12,9 @@ use crate::rows::Halt;
 
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
-/// The value of a register for a hash whose other bits are all 0.
-const HIGHEST: usize = 64 - INDEX_BITS as usize + 1;
-const HEADER: usize = 16;
+/// The largest register value, reached if all non-index bits of the hash are 0.
+const MAX_REGISTER: usize = 64 - INDEX_BITS as usize + 1;
+const HEADER_BYTES: usize = 16;
 const DENSE_BYTES: usize = REGISTERS * 6 / 8;
 /// Redis' default for `hll-sparse-max-bytes`.
 const MAX_SPARSE_BYTES: usize = 3_000;
@@ -36,7 +36,7 @@ impl Sketch {
     }
 
     pub(super) fn decode(value: &[u8]) -> Result<Self, Halt> {
-        let (registers, is_dense) = match value.split_at_checked(HEADER) {
+        let (registers, is_dense) = match value.split_at_checked(HEADER_BYTES) {
             Some(([b'H', b'Y', b'L', b'L', 0, ..], body)) if body.len() == DENSE_BYTES => (decode_dense(body), true),
             Some(([b'H', b'Y', b'L', b'L', 1, ..], body)) => (decode_sparse(body).ok_or(CORRUPT)?, false),
             _ => return Err(INVALID.into()),
@@ -72,7 +72,7 @@ impl Sketch {
     /// Returns whether a register has changed.
     pub(super) fn add(&mut self, element: &[u8]) -> bool {
         let hash = murmur_64a(element);
-        let value = (hash >> INDEX_BITS | 1 << (HIGHEST - 1)).trailing_zeros() as u8 + 1;
+        let value = (hash >> INDEX_BITS | 1 << (MAX_REGISTER - 1)).trailing_zeros() as u8 + 1;
         let register = &mut self.registers[hash as usize % REGISTERS];
         value > std::mem::replace(register, value.max(*register))
     }
@@ -90,8 +90,8 @@ impl Sketch {
         self.registers
             .iter()
             .for_each(|value| histogram[usize::from(*value)] += 1.0);
-        let saturated = size * tau((size - histogram[HIGHEST]) / size);
-        let sum = histogram[1..HIGHEST]
+        let saturated = size * tau((size - histogram[MAX_REGISTER]) / size);
+        let sum = histogram[1..MAX_REGISTER]
             .iter()
             .rev()
             .fold(saturated, |sum, count| (sum + count) * 0.5);
@@ -102,7 +102,7 @@ impl Sketch {
 
 fn sigma(mut x: f64) -> f64 {
     let (mut sum, mut weight, mut before) = (x, 1.0, f64::NAN);
-    // For 1, the sum grows to infinity.
+    // If `x` is 1, the loop ends when the sum reaches infinity.
     while sum != before {
         x *= x;
         (before, sum, weight) = (sum, sum + x * weight, weight * 2.0);
@@ -189,5 +189,5 @@ fn encode_sparse(registers: &[u8]) -> Option<Vec<u8>> {
             _ => return None,
         }
     }
-    (HEADER + body.len() <= MAX_SPARSE_BYTES).then_some(body)
+    (HEADER_BYTES + body.len() <= MAX_SPARSE_BYTES).then_some(body)
 }

@@ -2,8 +2,8 @@
 
 use mlua::{FromLua, Lua, LuaString, Table, Value};
 
-use super::json::LONGEST;
-use super::{Deadline, refusal};
+use super::json::MAX_ENCODED_BYTES;
+use super::{Deadline, lua_error};
 
 /// One option of a format, with its size in bytes.
 #[derive(Clone, Copy)]
@@ -13,7 +13,7 @@ enum Field {
         is_signed: bool,
     },
     Float(usize),
-    /// A size of 0 is that of the string, or the preceding value when unpacking.
+    /// A size of 0 means the whole string when packing, and the previously unpacked number when unpacking.
     Chars(usize),
     /// A string that ends with a zero byte.
     Terminated,
@@ -24,7 +24,7 @@ enum Field {
 fn fields(mut format: &[u8]) -> mlua::Result<Vec<(Field, bool)>> {
     const MAX_FORMAT: usize = 64 << 10;
     if format.len() > MAX_FORMAT {
-        return refusal("the format exceeds 64 KiB");
+        return lua_error("the format exceeds 64 KiB");
     }
     let (mut fields, mut is_big) = (Vec::new(), false);
     while let [option, rest @ ..] = format {
@@ -53,7 +53,7 @@ fn fields(mut format: &[u8]) -> mlua::Result<Vec<(Field, bool)>> {
                 continue;
             }
             _ => {
-                return refusal(&format!(
+                return lua_error(&format!(
                     "invalid or unsupported format option '{}'",
                     char::from(*option)
                 ));
@@ -66,7 +66,7 @@ fn fields(mut format: &[u8]) -> mlua::Result<Vec<(Field, bool)>> {
 
 fn size(format: &LuaString) -> mlua::Result<f64> {
     let sizes = fields(&format.as_bytes())?.into_iter().map(|(field, _)| match field {
-        Field::Chars(0) | Field::Terminated => refusal("options 'c0' and 's' have no fixed size"),
+        Field::Chars(0) | Field::Terminated => lua_error("options 'c0' and 's' have no fixed size"),
         Field::Integer { size, .. } | Field::Float(size) | Field::Chars(size) => Ok(size as f64),
         Field::Padding => Ok(1.0),
     });
@@ -75,10 +75,10 @@ fn size(format: &LuaString) -> mlua::Result<f64> {
 
 fn pack(lua: &Lua, (format, values): (LuaString, Table), deadline: Deadline) -> mlua::Result<LuaString> {
     deadline.check()?;
-    let (mut out, mut place) = (Vec::new(), 0);
+    let (mut out, mut index) = (Vec::new(), 0);
     for (field, is_big) in fields(&format.as_bytes())? {
-        place += usize::from(!matches!(field, Field::Padding));
-        let (number, text) = (|| values.raw_get::<f64>(place), || values.raw_get::<LuaString>(place));
+        index += usize::from(!matches!(field, Field::Padding));
+        let (number, text) = (|| values.raw_get::<f64>(index), || values.raw_get::<LuaString>(index));
         let mut put = |bits: u64, size: usize| match is_big {
             true => out.extend(&bits.to_be_bytes()[8 - size..]),
             false => out.extend(&bits.to_le_bytes()[..size]),
@@ -90,19 +90,19 @@ fn pack(lua: &Lua, (format, values): (LuaString, Table), deadline: Deadline) -> 
             Field::Chars(0) => out.extend_from_slice(&text()?.as_bytes()),
             Field::Chars(size) => match text()?.as_bytes().get(..size) {
                 Some(bytes) => out.extend_from_slice(bytes),
-                None => return refusal("string too short"),
+                None => return lua_error("string too short"),
             },
             Field::Terminated => out.extend_from_slice(&text()?.as_bytes_with_nul()),
             Field::Padding => out.push(0),
         }
-        if out.len() > LONGEST {
-            return refusal("the packed string exceeds 8 MiB");
+        if out.len() > MAX_ENCODED_BYTES {
+            return lua_error("the packed string exceeds 8 MiB");
         }
     }
     lua.create_string(out)
 }
 
-/// The values, followed by the position after them.
+/// Returns the unpacked values, followed by the position of the next unread byte.
 fn unpack(
     lua: &Lua,
     (format, data, start): (LuaString, LuaString, Option<f64>),
@@ -111,7 +111,7 @@ fn unpack(
     deadline.check()?;
     let (values, data) = (lua.create_table()?, data.as_bytes());
     let Some(mut at) = (start.unwrap_or(1.0) as usize).checked_sub(1) else {
-        return refusal("offset must be 1 or greater");
+        return lua_error("offset must be 1 or greater");
     };
     for (field, is_big) in fields(&format.as_bytes())? {
         let rest = data.get(at..).unwrap_or_default();
@@ -122,7 +122,7 @@ fn unpack(
             Field::Padding => 1,
         };
         let Some(bytes) = rest.get(..size) else {
-            return refusal("data string too short");
+            return lua_error("data string too short");
         };
         at += size;
         let push = |bits: u64, byte: &u8| bits << 8 | u64::from(*byte);

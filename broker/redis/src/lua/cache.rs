@@ -8,17 +8,16 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::Deadline;
-use crate::commands::wrong_number;
-use crate::elements::is;
+use crate::commands::wrong_arity;
+use crate::elements::is_keyword;
 use crate::reply::Replies;
 use crate::rows::Done;
-use crate::server_commands::{ServerContext, unknown_sub};
+use crate::server_commands::{ServerContext, unknown_subcommand};
 
-/// Bytes of one script, and what each takes beside its own.
-pub(super) const LONGEST: usize = 1 << 20;
-const FRAME: usize = 256;
+pub(super) const MAX_SOURCE_BYTES: usize = 1 << 20;
+const ENTRY_OVERHEAD: usize = 256;
 
-/// Scripts by their digests.
+/// Cached script sources by SHA-1 digest.
 #[derive(Default)]
 pub struct Scripts(RwLock<ScriptCache>);
 
@@ -29,41 +28,44 @@ struct ScriptCache {
     bytes: usize,
 }
 
-/// The digest that clients know a script by.
-pub(super) fn name(source: &[u8]) -> String {
+/// The digest that identifies a script in `EVALSHA`.
+pub(super) fn sha1_hex(source: &[u8]) -> String {
     let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, source);
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl Scripts {
-    /// The one with this digest.
+    /// Returns the source of the script with this digest.
     pub fn get(&self, name: &[u8]) -> Option<Bytes> {
         let name = str::from_utf8(name).ok()?.to_ascii_lowercase();
         self.0.read().sources.get(&name).cloned()
     }
 
-    /// Keeps one in mind, and tells its digest.
+    /// Caches a script and returns its digest.
     pub fn keep(&self, source: &[u8]) -> String {
-        let name = name(source);
-        let known = &mut *self.0.write();
-        if source.len() <= LONGEST && !known.sources.contains_key(&name) {
-            known.sources.insert(name.clone(), Bytes::copy_from_slice(source));
-            known.by_age.push_back(name.clone());
-            known.bytes += source.len() + FRAME;
+        let name = sha1_hex(source);
+        let cache = &mut *self.0.write();
+        if source.len() <= MAX_SOURCE_BYTES && !cache.sources.contains_key(&name) {
+            cache.sources.insert(name.clone(), Bytes::copy_from_slice(source));
+            cache.by_age.push_back(name.clone());
+            cache.bytes += source.len() + ENTRY_OVERHEAD;
         }
-        while known.bytes > storage::memory::Budget::RedisScripts.bytes()
-            && let Some(oldest) = known.by_age.pop_front()
+        while cache.bytes > storage::memory::Budget::RedisScripts.bytes()
+            && let Some(oldest) = cache.by_age.pop_front()
         {
-            known.bytes -= known.sources.remove(&oldest).map_or(0, |source| source.len() + FRAME);
+            cache.bytes -= cache
+                .sources
+                .remove(&oldest)
+                .map_or(0, |source| source.len() + ENTRY_OVERHEAD);
         }
         name
     }
 }
 
-/// `SCRIPT`.
-pub(crate) fn script(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+/// The `SCRIPT` command.
+pub(crate) fn script(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
     let scripts = context.scripts;
-    match (words[1].to_ascii_uppercase().as_slice(), &words[2..]) {
+    match (args[1].to_ascii_uppercase().as_slice(), &args[2..]) {
         (b"LOAD", [source]) => {
             super::compile(super::Source::parse(source)?.body, Deadline::starting(Instant::now()))?;
             out.bulk(scripts.keep(source).as_bytes());
@@ -75,7 +77,11 @@ pub(crate) fn script(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut
                 .for_each(|name| out.number(i64::from(scripts.get(name).is_some())));
         }
         (b"FLUSH", options) => {
-            if options.len() > 1 || options.iter().any(|mode| !is(mode, "sync") && !is(mode, "async")) {
+            if options.len() > 1
+                || options
+                    .iter()
+                    .any(|mode| !is_keyword(mode, "sync") && !is_keyword(mode, "async"))
+            {
                 return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
             }
             *scripts.0.write() = ScriptCache::default();
@@ -86,9 +92,9 @@ pub(crate) fn script(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut
                 "ERR SCRIPT KILL and SCRIPT DEBUG are not supported: a script is aborted after 5 seconds".into(),
             );
         }
-        (b"LOAD", _) => return Err(wrong_number("script|load")),
-        (b"EXISTS", _) => return Err(wrong_number("script|exists")),
-        _ => return Err(unknown_sub("SCRIPT", words)),
+        (b"LOAD", _) => return Err(wrong_arity("script|load")),
+        (b"EXISTS", _) => return Err(wrong_arity("script|exists")),
+        _ => return Err(unknown_subcommand("SCRIPT", args)),
     }
     Ok(())
 }

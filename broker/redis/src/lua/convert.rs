@@ -2,16 +2,16 @@
 
 use mlua::{Lua, Table, Value};
 
-use super::{DEEPEST, Deadline, message, refusal, string_len};
+use super::{Deadline, MAX_DEPTH, lua_error, string_len, truncated_message};
 use crate::number::whole;
 use crate::reply::{MAX_BYTES, Replies};
 use crate::score;
 
-/// Takes the first answer off some that a command has written.
-pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Result<Value> {
+/// Converts the first RESP reply in `bytes` into a Lua value, and advances past it.
+pub(super) fn reply_to_lua(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Result<Value> {
     let all = *bytes;
     let Some(end @ 1..) = all.iter().position(|byte| *byte == b'\r') else {
-        return refusal("the command returned no reply");
+        return lua_error("the command returned no reply");
     };
     let (line, rest) = (&all[1..end], &all[end + 2..]);
     let number = whole(line).unwrap_or_default();
@@ -21,17 +21,17 @@ pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Re
         (b'+', _) => Value::Table(lua.create_table_from([("ok", lua.create_string(line)?)])?),
         (b'-', _) => Value::Table(lua.create_table_from([("err", lua.create_string(line)?)])?),
         (b'_', _) => Value::Nil,
-        (b',', _) => Value::Table(lua.create_table_from([("double", score::read(line))])?),
+        (b',', _) => Value::Table(lua.create_table_from([("double", score::parse_strict(line))])?),
         (_, Err(_)) => Value::Boolean(false),
         (kind @ (b'%' | b'~'), Ok(len)) => {
             let table = lua.create_table()?;
             for _ in 0..len {
                 deadline.check()?;
-                let key = read(lua, bytes, deadline)?;
+                let key = reply_to_lua(lua, bytes, deadline)?;
                 table.raw_set(
                     key,
                     if kind == b'%' {
-                        read(lua, bytes, deadline)?
+                        reply_to_lua(lua, bytes, deadline)?
                     } else {
                         Value::Boolean(true)
                     },
@@ -45,17 +45,22 @@ pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Re
         }
         (_, Ok(len)) => {
             let table = lua.create_table()?;
-            for place in 1..=len {
+            for index in 1..=len {
                 deadline.check()?;
-                table.raw_set(place, read(lua, bytes, deadline)?)?;
+                table.raw_set(index, reply_to_lua(lua, bytes, deadline)?)?;
             }
             Value::Table(table)
         }
     })
 }
 
-/// Writes what a script has returned. `has_booleans`: it has chosen version 3 of the protocol.
-pub(super) fn write(value: &Value, out: &mut Replies, has_booleans: bool, deadline: Deadline) -> mlua::Result<()> {
+/// Writes a script's return value as a reply. `has_booleans` is set if the script selected RESP3.
+pub(super) fn lua_to_reply(
+    value: &Value,
+    out: &mut Replies,
+    has_booleans: bool,
+    deadline: Deadline,
+) -> mlua::Result<()> {
     let end = out.len() + MAX_BYTES;
     Writer {
         out,
@@ -63,7 +68,7 @@ pub(super) fn write(value: &Value, out: &mut Replies, has_booleans: bool, deadli
         has_booleans,
         deadline,
     }
-    .value(value, DEEPEST)
+    .value(value, MAX_DEPTH)
 }
 
 struct Writer<'w> {
@@ -79,7 +84,7 @@ impl Writer<'_> {
         self.deadline.check()?;
         let out = &mut *self.out;
         if depth == 0 || out.len() + string_len(value) > self.end {
-            return refusal("the script's reply exceeds 32 MiB or 64 levels of nesting");
+            return lua_error("the script's reply exceeds 32 MiB or 64 levels of nesting");
         }
         match value {
             Value::Boolean(value) if self.has_booleans && out.is_3 => {
@@ -96,9 +101,9 @@ impl Writer<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        let line = |text| message(&text).replace(['\r', '\n'], " ");
+        let line = |text| truncated_message(&text).replace(['\r', '\n'], " ");
         if let Value::String(error) = table.raw_get("err")? {
-            self.out.error(&message(&error));
+            self.out.error(&truncated_message(&error));
         } else if let Value::String(status) = table.raw_get("ok")? {
             self.out.simple(&line(status));
         } else if let Value::Integer(_) | Value::Number(_) = table.raw_get("double")? {
@@ -109,7 +114,7 @@ impl Writer<'_> {
                 false => self.out.bulk(line(digits).as_bytes()),
             }
         } else if let Value::Table(_) = table.raw_get("verbatim_string")? {
-            return refusal("verbatim strings are not supported in the reply of a script");
+            return lua_error("verbatim strings are not supported in the reply of a script");
         } else if let Value::Table(map) = table.raw_get("map")? {
             self.out.map(map.pairs::<Value, Value>().count());
             map.for_each(|key, value| self.value(&key, depth).and_then(|()| self.value(&value, depth)))?;
@@ -119,13 +124,13 @@ impl Writer<'_> {
         } else {
             let len = table.sequence_values::<Value>().count();
             self.out.array(len);
-            (1..=len).try_for_each(|place| self.value(&table.raw_get(place)?, depth))?;
+            (1..=len).try_for_each(|index| self.value(&table.raw_get(index)?, depth))?;
         }
         Ok(())
     }
 }
 
-/// As Redis converts on x86-64, where a number that is out of range becomes the lowest integer.
+/// Converts as Redis does on x86-64, where an out-of-range number becomes `i64::MIN`.
 fn truncated(number: f64) -> i64 {
     if number < i64::MAX as f64 {
         number as i64

@@ -1,4 +1,4 @@
-//! `cjson`: Lua's values as JSON, and back.
+//! The `cjson` library: converts between Lua values and JSON.
 
 use std::cell::Cell;
 use std::fmt;
@@ -6,19 +6,19 @@ use std::fmt;
 use mlua::{Lua, LuaString, Table, Value};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use super::{DEEPEST, Deadline, refusal};
-use crate::score::with_exponent;
+use super::{Deadline, MAX_DEPTH, lua_error};
+use crate::score::c_style_exponent;
 
-/// Bytes of a text that is read or written.
-pub(super) const LONGEST: usize = 8 << 20;
-/// A table with gaps is an array up to this length, and beyond it while half of it is there.
-const SHORT: usize = 10;
+/// Maximum size of an encoded or decoded document.
+pub(super) const MAX_ENCODED_BYTES: usize = 8 << 20;
+/// A sparse table is encoded as an array if its highest index is at most this, or if it is at least half full.
+const MAX_SPARSE_LEN: usize = 10;
 const TOO_LARGE: &str = "JSON exceeds 8 MiB or 64 levels of nesting";
 
 pub(super) fn decode(lua: &Lua, text: LuaString, deadline: Deadline) -> mlua::Result<Value> {
     let text = text.as_bytes();
-    if text.len() > LONGEST {
-        return refusal("JSON exceeds 8 MiB");
+    if text.len() > MAX_ENCODED_BYTES {
+        return lua_error("JSON exceeds 8 MiB");
     }
     let failure = Cell::new(None);
     let mut json = serde_json::Deserializer::from_slice(&text);
@@ -31,11 +31,12 @@ pub(super) fn decode(lua: &Lua, text: LuaString, deadline: Deadline) -> mlua::Re
     match (decoded.and_then(|value| json.end().map(|()| value)), failure.take()) {
         (Ok(value), _) => Ok(value),
         (Err(_), Some(error)) => Err(error),
-        (Err(error), None) => refusal(&format!("invalid JSON: {error}")),
+        (Err(error), None) => lua_error(&format!("invalid JSON: {error}")),
     }
 }
 
-/// Builds Lua values while parsing, so that they count against the script's memory limit. A tree in between would not.
+/// Builds Lua values while parsing, so that they count against the script's memory limit. An intermediate JSON tree
+/// would not.
 #[derive(Clone, Copy)]
 struct Decoder<'a> {
     lua: &'a Lua,
@@ -111,19 +112,19 @@ impl<'de> Visitor<'de> for Decoder<'_> {
 
 pub(super) fn encode(lua: &Lua, value: Value, deadline: Deadline) -> mlua::Result<LuaString> {
     let mut out = Vec::new();
-    write(&value, &mut out, DEEPEST, deadline)?;
+    write(&value, &mut out, MAX_DEPTH, deadline)?;
     lua.create_string(out)
 }
 
-/// How many keys a table has, and the highest of them if all count from 1.
+/// Returns a table's key count and, if all keys are positive integers, the highest key.
 pub(super) fn shape(table: &Table) -> mlua::Result<(usize, Option<usize>)> {
     let (mut count, mut highest) = (0, Some(0));
     table.for_each(|key: Value, _: Value| {
-        let place = key
+        let index = key
             .as_integer()
             .and_then(|key| usize::try_from(key).ok())
             .filter(|key| *key > 0);
-        (count, highest) = (count + 1, highest.zip(place).map(|(highest, place)| place.max(highest)));
+        (count, highest) = (count + 1, highest.zip(index).map(|(highest, index)| index.max(highest)));
         Ok(())
     })?;
     Ok((count, highest))
@@ -131,20 +132,20 @@ pub(super) fn shape(table: &Table) -> mlua::Result<(usize, Option<usize>)> {
 
 fn write(value: &Value, out: &mut Vec<u8>, depth: usize, deadline: Deadline) -> mlua::Result<()> {
     deadline.check()?;
-    if depth == 0 || out.len() > LONGEST {
-        return refusal(TOO_LARGE);
+    if depth == 0 || out.len() > MAX_ENCODED_BYTES {
+        return lua_error(TOO_LARGE);
     }
     match value {
         Value::Nil | Value::LightUserData(_) => out.extend(b"null"),
         Value::Boolean(is) => out.extend(is.to_string().bytes()),
-        Value::Integer(it) => out.extend(number(*it as f64).bytes()),
-        Value::Number(it) if it.is_finite() => out.extend(number(*it).bytes()),
-        Value::String(text) => string(&text.as_bytes(), out)?,
+        Value::Integer(it) => out.extend(format_number(*it as f64).bytes()),
+        Value::Number(it) if it.is_finite() => out.extend(format_number(*it).bytes()),
+        Value::String(text) => write_string(&text.as_bytes(), out)?,
         Value::Table(table) => match shape(table)? {
-            (count, Some(len @ 1..)) if len <= SHORT.max(2 * count) => {
-                for place in 1..=len {
-                    out.push(if place == 1 { b'[' } else { b',' });
-                    write(&table.raw_get(place)?, out, depth - 1, deadline)?;
+            (count, Some(len @ 1..)) if len <= MAX_SPARSE_LEN.max(2 * count) => {
+                for index in 1..=len {
+                    out.push(if index == 1 { b'[' } else { b',' });
+                    write(&table.raw_get(index)?, out, depth - 1, deadline)?;
                 }
                 out.push(b']');
             }
@@ -160,25 +161,25 @@ fn write(value: &Value, out: &mut Vec<u8>, depth: usize, deadline: Deadline) -> 
                 out.push(b'}');
             }
         },
-        other => return refusal(&format!("Cannot serialise this {}", other.type_name())),
+        other => return lua_error(&format!("Cannot serialise this {}", other.type_name())),
     }
     Ok(())
 }
 
-/// With 14 digits, as Lua writes numbers.
-fn number(number: f64) -> String {
+/// Formats a number with 14 significant digits, as Lua does.
+fn format_number(number: f64) -> String {
     let rounded: f64 = format!("{number:.13e}").parse().unwrap_or(number);
     match rounded == 0.0 || (1e-4..1e14).contains(&rounded.abs()) {
         true => rounded.to_string(),
-        false => with_exponent(&format!("{rounded:e}")),
+        false => c_style_exponent(&format!("{rounded:e}")),
     }
 }
 
-fn string(text: &[u8], out: &mut Vec<u8>) -> mlua::Result<()> {
+fn write_string(text: &[u8], out: &mut Vec<u8>) -> mlua::Result<()> {
     out.push(b'"');
     for &byte in text {
-        if out.len() > LONGEST {
-            return refusal(TOO_LARGE);
+        if out.len() > MAX_ENCODED_BYTES {
+            return lua_error(TOO_LARGE);
         }
         match byte {
             b'"' | b'\\' | b'/' => out.extend([b'\\', byte]),

@@ -1,51 +1,53 @@
-//! Nothing can stop Lua's own search for a pattern, and some take for ever. So each is rehearsed here first, with its steps counted.
+//! Lua's pattern matcher cannot be interrupted, and some patterns take practically forever. So each match is first
+//! simulated here with a step limit.
 
 use mlua::{Lua, LuaString};
 
-use super::refusal;
+use super::lua_error;
 
-/// Steps of one search, and bytes of a pattern: Lua goes deeper into its stack for each.
+/// Maximum steps per match. Pattern length is limited too, because Lua's recursion depth grows with it.
 const MAX_STEPS: usize = 10_000_000;
-const LONGEST: usize = 512;
-/// So many bytes are compared in one step where the pattern is plain text.
-const AT_ONCE: usize = 256;
-const TOO_HARD: &str = "the pattern takes too long to match, exceeds 512 bytes, or uses a back-reference";
+const MAX_PATTERN_BYTES: usize = 512;
+/// Bytes compared per step in a plain-text search.
+const PLAIN_BYTES_PER_STEP: usize = 256;
+const TOO_COMPLEX: &str = "the pattern takes too long to match, exceeds 512 bytes, or uses a back-reference";
 
-/// Fails unless the function `how` of Lua's strings comes to an end soon.
-pub(super) fn probe(
+/// Fails if the Lua string function `function` would exceed the step limit on these arguments.
+pub(super) fn check_cost(
     _: &Lua,
-    (text, pattern, how, from): (LuaString, LuaString, String, Option<f64>),
+    (text, pattern, function, from): (LuaString, LuaString, String, Option<f64>),
 ) -> mlua::Result<()> {
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-    // Lua 5.1 sees a pattern up to its first zero.
-    let seen = pattern.split(|byte| *byte == 0).next().unwrap_or_default();
-    let is_plain = how == "plain" || how == "find" && !seen.iter().any(|byte| b"^$*+?.([%-".contains(byte));
+    // Lua 5.1 truncates a pattern at the first NUL byte.
+    let effective = pattern.split(|byte| *byte == 0).next().unwrap_or_default();
+    let is_plain =
+        function == "plain" || function == "find" && !effective.iter().any(|byte| b"^$*+?.([%-".contains(byte));
     let from = match from.unwrap_or(1.0) {
-        from if from.abs() > 1e15 || from.is_nan() => return refusal("index out of range"),
+        from if from.abs() > 1e15 || from.is_nan() => return lua_error("index out of range"),
         from if from <= -1.0 => text.len().saturating_sub(-from as usize),
         from => (from as usize).saturating_sub(1).min(text.len()),
     };
-    let ends = match is_plain {
+    let is_cheap = match is_plain {
         true => {
             (text.len() + 1)
                 .saturating_sub(pattern.len())
                 .saturating_mul(pattern.len())
-                / AT_ONCE
+                / PLAIN_BYTES_PER_STEP
                 <= MAX_STEPS
         }
-        false => seen.len() <= LONGEST && rehearse(&text, seen, &how, from).is_ok(),
+        false => effective.len() <= MAX_PATTERN_BYTES && simulate(&text, effective, &function, from).is_ok(),
     };
-    if ends { Ok(()) } else { refusal(TOO_HARD) }
+    if is_cheap { Ok(()) } else { lua_error(TOO_COMPLEX) }
 }
 
-struct TooHard;
+struct TooComplex;
 
-fn rehearse(text: &[u8], pattern: &[u8], how: &str, mut at: usize) -> Result<(), TooHard> {
-    let anchored = pattern.strip_prefix(b"^").filter(|_| how != "gmatch");
+fn simulate(text: &[u8], pattern: &[u8], function: &str, mut at: usize) -> Result<(), TooComplex> {
+    let anchored = pattern.strip_prefix(b"^").filter(|_| function != "gmatch");
     let mut search = Search { text, steps: 0 };
     while at <= text.len() {
-        let end = search.end(at, anchored.unwrap_or(pattern))?;
-        if anchored.is_some() || end.is_some() && !how.starts_with('g') {
+        let end = search.match_at(at, anchored.unwrap_or(pattern))?;
+        if anchored.is_some() || end.is_some() && !function.starts_with('g') {
             break;
         }
         at = end.unwrap_or_default().max(at + 1);
@@ -59,13 +61,17 @@ struct Search<'t> {
 }
 
 impl Search<'_> {
-    fn spend(&mut self, steps: usize) -> Result<(), TooHard> {
+    fn spend(&mut self, steps: usize) -> Result<(), TooComplex> {
         self.steps += steps;
-        if self.steps > MAX_STEPS { Err(TooHard) } else { Ok(()) }
+        if self.steps > MAX_STEPS {
+            Err(TooComplex)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Where a match ends that begins at a place.
-    fn end(&mut self, mut at: usize, mut pattern: &[u8]) -> Result<Option<usize>, TooHard> {
+    /// Matches `pattern` at position `at`, and returns the end of the match.
+    fn match_at(&mut self, mut at: usize, mut pattern: &[u8]) -> Result<Option<usize>, TooComplex> {
         loop {
             self.spend(1)?;
             let rest = &self.text[at..];
@@ -73,7 +79,7 @@ impl Search<'_> {
                 [] => return Ok(Some(at)),
                 [b'$'] => return Ok(rest.is_empty().then_some(at)),
                 [b'(' | b')', others @ ..] => (at, others),
-                [b'%', b'0'..=b'9', ..] => return Err(TooHard),
+                [b'%', b'0'..=b'9', ..] => return Err(TooComplex),
                 [b'%', b'b', open, close, others @ ..] if rest.first() == Some(open) => {
                     let mut depth = 1;
                     let closed = rest[1..].iter().position(|byte| {
@@ -89,7 +95,7 @@ impl Search<'_> {
                     let (class, others) = first_class(others);
                     self.spend(class.len())?;
                     let before = self.text[..at].last().unwrap_or(&0);
-                    if has(class, *before) || !has(class, *rest.first().unwrap_or(&0)) {
+                    if class_matches(class, *before) || !class_matches(class, *rest.first().unwrap_or(&0)) {
                         return Ok(None);
                     }
                     (at, others)
@@ -98,10 +104,10 @@ impl Search<'_> {
                     let (class, others) = first_class(pattern);
                     self.spend(class.len() / 4)?;
                     match others {
-                        [sign @ (b'*' | b'+' | b'-' | b'?'), others @ ..] => {
-                            return self.repeat(at, class, *sign, others);
+                        [quantifier @ (b'*' | b'+' | b'-' | b'?'), others @ ..] => {
+                            return self.match_repetition(at, class, *quantifier, others);
                         }
-                        _ if rest.first().is_some_and(|byte| has(class, *byte)) => (at + 1, others),
+                        _ if rest.first().is_some_and(|byte| class_matches(class, *byte)) => (at + 1, others),
                         _ => return Ok(None),
                     }
                 }
@@ -109,22 +115,36 @@ impl Search<'_> {
         }
     }
 
-    fn repeat(&mut self, at: usize, class: &[u8], sign: u8, others: &[u8]) -> Result<Option<usize>, TooHard> {
+    fn match_repetition(
+        &mut self,
+        at: usize,
+        class: &[u8],
+        quantifier: u8,
+        others: &[u8],
+    ) -> Result<Option<usize>, TooComplex> {
         let mut count = 0;
         loop {
             self.spend(1 + class.len() / 4)?;
-            if sign == b'-'
-                && let Some(end) = self.end(at + count, others)?
+            if quantifier == b'-'
+                && let Some(end) = self.match_at(at + count, others)?
             {
                 return Ok(Some(end));
             }
-            if sign == b'?' && count == 1 || !self.text.get(at + count).is_some_and(|byte| has(class, *byte)) {
+            if quantifier == b'?' && count == 1
+                || !self
+                    .text
+                    .get(at + count)
+                    .is_some_and(|byte| class_matches(class, *byte))
+            {
                 break;
             }
             count += 1;
         }
-        for count in (usize::from(sign == b'+')..=count).rev().take_while(|_| sign != b'-') {
-            if let Some(end) = self.end(at + count, others)? {
+        for count in (usize::from(quantifier == b'+')..=count)
+            .rev()
+            .take_while(|_| quantifier != b'-')
+        {
+            if let Some(end) = self.match_at(at + count, others)? {
                 return Ok(Some(end));
             }
         }
@@ -132,7 +152,7 @@ impl Search<'_> {
     }
 }
 
-/// What stands for one byte at the beginning of a pattern that is not empty, and the rest.
+/// Splits a non-empty pattern into its first character class and the rest.
 fn first_class(pattern: &[u8]) -> (&[u8], &[u8]) {
     let mut len = 1 + usize::from(pattern[0] == b'%' || pattern.starts_with(b"[^"));
     if pattern[0] == b'[' {
@@ -147,21 +167,21 @@ fn first_class(pattern: &[u8]) -> (&[u8], &[u8]) {
     pattern.split_at(len.min(pattern.len()))
 }
 
-fn has(class: &[u8], byte: u8) -> bool {
+fn class_matches(class: &[u8], byte: u8) -> bool {
     match class {
         [b'.'] => true,
-        [b'%', letter] => is_of(*letter, byte),
-        [b'[', b'^', set @ .., b']'] => !is_in(set, byte),
-        [b'[', set @ .., b']'] => is_in(set, byte),
+        [b'%', letter] => escape_matches(*letter, byte),
+        [b'[', b'^', set @ .., b']'] => !set_matches(set, byte),
+        [b'[', set @ .., b']'] => set_matches(set, byte),
         _ => class == [byte],
     }
 }
 
-fn is_in(mut set: &[u8], byte: u8) -> bool {
+fn set_matches(mut set: &[u8], byte: u8) -> bool {
     loop {
         set = match set {
             [] => return false,
-            [b'%', letter, rest @ ..] if !is_of(*letter, byte) => rest,
+            [b'%', letter, rest @ ..] if !escape_matches(*letter, byte) => rest,
             [b'%', _, ..] => return true,
             [from, b'-', to, rest @ ..] if !(*from..=*to).contains(&byte) => rest,
             [_, b'-', _, ..] => return true,
@@ -171,7 +191,7 @@ fn is_in(mut set: &[u8], byte: u8) -> bool {
     }
 }
 
-fn is_of(letter: u8, byte: u8) -> bool {
+fn escape_matches(letter: u8, byte: u8) -> bool {
     let is = match letter.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),
         b'c' => byte.is_ascii_control(),

@@ -2,14 +2,14 @@
 
 use crate::rows::Halt;
 
-/// The flags that concern states which this server does not have.
-const WITHOUT_EFFECT: [&str; 4] = ["allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+/// Flags that are accepted but concern server states that Weir does not have.
+const IGNORED_FLAGS: [&str; 4] = ["allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
 /// A script and what its first line declares.
 pub(super) struct Source<'s> {
-    /// It begins with the end of that line, so line numbers stay right.
+    /// Starts at the shebang line's newline, so that line numbers are preserved.
     pub(super) body: &'s [u8],
-    /// Whether the script may write. `None` if it has no such line.
+    /// Whether the script may write. `None` without a shebang line.
     pub(super) writes: Option<bool>,
 }
 
@@ -38,7 +38,7 @@ impl<'s> Source<'s> {
             for flag in flags.split(',').filter(|_| !flags.is_empty()) {
                 match flag {
                     "no-writes" => writes = false,
-                    _ if WITHOUT_EFFECT.contains(&flag) => {}
+                    _ if IGNORED_FLAGS.contains(&flag) => {}
                     _ => return refused("Unexpected flag in script shebang", flag),
                 }
             }

@@ -5,38 +5,38 @@ use bytes::{Buf, Bytes};
 use super::first_id;
 use super::groups::Group;
 use super::id::Id;
-use crate::collection::{Collection, DAMAGED};
+use crate::collection::{CORRUPT, Collection};
 use crate::rows::{Done, Halt, Rows};
 
-/// The note of a stream. One without a note counts as never trimmed, so `XADD` does not have to write it.
+/// A stream's counters of removed entries. A missing record means that none were removed, so `XADD` need not write it.
 #[derive(Default)]
-pub(super) struct Removed {
+pub(super) struct RemovedEntries {
     pub(super) count: u64,
     /// The highest id that `XDEL` has deleted, or 0.
     pub(super) max_deleted: Id,
 }
 
-impl Removed {
+impl RemovedEntries {
     pub(super) fn read(rows: &mut dyn Rows, stream: &Collection) -> Result<Self, Halt> {
-        let Some(mut note) = stream.note(rows)? else {
-            return Ok(Removed::default());
+        let Some(mut record) = stream.counters_record(rows)? else {
+            return Ok(RemovedEntries::default());
         };
-        let count = note.try_get_u64().map_err(|_| DAMAGED)?;
-        let max_deleted = note.try_get_u128().map_err(|_| DAMAGED)?;
-        Ok(Removed { count, max_deleted })
+        let count = record.try_get_u64().map_err(|_| CORRUPT)?;
+        let max_deleted = record.try_get_u128().map_err(|_| CORRUPT)?;
+        Ok(RemovedEntries { count, max_deleted })
     }
 
     pub(super) fn write(&self, rows: &mut dyn Rows, stream: &mut Collection) -> Done {
-        let note = [&self.count.to_be_bytes()[..], &self.max_deleted.to_be_bytes()].concat();
-        stream.set_note(rows, Bytes::from(note))
+        let record = [&self.count.to_be_bytes()[..], &self.max_deleted.to_be_bytes()].concat();
+        stream.set_counters_record(rows, Bytes::from(record))
     }
 
-    /// Counts further entries.
+    /// Records the removal of `count` more entries.
     pub(super) fn add(rows: &mut dyn Rows, stream: &mut Collection, count: u64, max_deleted: Id) -> Done {
         if count == 0 {
             return Ok(());
         }
-        let mut removed = Removed::read(rows, stream)?;
+        let mut removed = RemovedEntries::read(rows, stream)?;
         removed.count = removed.count.saturating_add(count);
         removed.max_deleted = removed.max_deleted.max(max_deleted);
         removed.write(rows, stream)
@@ -55,12 +55,12 @@ pub(super) struct Counters {
 
 impl Counters {
     pub(super) fn read(rows: &mut dyn Rows, stream: &Collection) -> Result<Self, Halt> {
-        let removed = Removed::read(rows, stream)?;
+        let removed = RemovedEntries::read(rows, stream)?;
         Ok(Counters {
             len: stream.len() as i64,
             added: i64::try_from(removed.count.saturating_add(stream.len())).unwrap_or(i64::MAX),
             first: first_id(rows, stream)?.unwrap_or(0),
-            last: stream.last,
+            last: stream.last_id,
             max_deleted: removed.max_deleted,
         })
     }
@@ -74,7 +74,7 @@ impl Counters {
         group.last_delivered = id;
     }
 
-    /// The entries that a group has yet to read.
+    /// The number of entries that a group has yet to read, if known.
     pub(super) fn lag(&self, group: &Group) -> Option<i64> {
         match group.entries_read {
             _ if self.added == 0 => Some(0),
@@ -87,7 +87,7 @@ impl Counters {
         self.len > 0 && self.max_deleted != 0 && self.max_deleted >= self.first.max(id)
     }
 
-    /// The entries that were ever added with ids up to this one. That is known only at the ends of the stream.
+    /// The number of entries ever added with ids up to `id`. Known only at either end of the stream.
     fn added_up_to(&self, id: Id) -> Option<i64> {
         if self.added == 0 || id == self.last || self.len == 0 && id < self.last {
             return Some(self.added);

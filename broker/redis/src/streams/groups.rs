@@ -16,16 +16,16 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::at_most;
 use super::id::{self, Id};
-use crate::collection::{Collection, DAMAGED, SideMap};
+use crate::collection::{CORRUPT, Collection, SideMap};
 use crate::rows::{Done, Halt, Rows};
 
 const GROUPS: &[u8] = b"\0\0\0\0\0\0\0\0g";
 const DESTROYED: &[u8] = b"\0\0\0\0\0\0\0\0d";
-/// Bytes of the name of a group or consumer. Several have to fit into a page.
+/// Maximum length of a group or consumer name. Several must fit in one page.
 const MAX_NAME_BYTES: usize = 4 << 10;
 /// Each write removes up to this many keys of a destroyed group.
 const CLEANUP_KEYS: u64 = 2_000;
-/// Pending entries that are read at once.
+/// Pending entries read at a time.
 pub(super) const CHUNK: u64 = 1_000;
 
 pub(super) struct Group {
@@ -38,7 +38,7 @@ pub(super) struct Group {
 impl Group {
     fn decode(name: Bytes, mut value: Bytes) -> Result<Self, Halt> {
         if value.len() != 32 {
-            return Err(DAMAGED.into());
+            return Err(CORRUPT.into());
         }
         Ok(Group {
             name,
@@ -52,17 +52,17 @@ impl Group {
         [&self.number.to_be_bytes()[..], &[tag], rest].concat()
     }
 
-    /// What the keys of the group's pending list start with, or those of a consumer's.
-    fn list(&self, consumer: Option<&[u8]>) -> Vec<u8> {
+    /// The key prefix of the group's pending list, or of one consumer's.
+    fn pending_prefix(&self, consumer: Option<&[u8]>) -> Vec<u8> {
         match consumer {
-            // No consumer has a name whose length is cut off.
+            // Clamping the length is safe, because no existing consumer has such a long name.
             Some(name) => self.key(b'o', &[&(name.len().min(0xFFFF) as u16).to_be_bytes(), name].concat()),
             None => self.key(b'p', b""),
         }
     }
 
-    fn list_key(&self, consumer: Option<&[u8]>, id: Id) -> Vec<u8> {
-        let mut key = self.list(consumer);
+    fn pending_key(&self, consumer: Option<&[u8]>, id: Id) -> Vec<u8> {
+        let mut key = self.pending_prefix(consumer);
         key.put_u128(id);
         key
     }
@@ -80,8 +80,8 @@ impl Pending {
     fn decode(id: Id, mut value: Bytes) -> Result<Self, Halt> {
         Ok(Pending {
             id,
-            delivered_ms: value.try_get_i64().map_err(|_| DAMAGED)?,
-            deliveries: value.try_get_i64().map_err(|_| DAMAGED)?,
+            delivered_ms: value.try_get_i64().map_err(|_| CORRUPT)?,
+            deliveries: value.try_get_i64().map_err(|_| CORRUPT)?,
             consumer: value,
         })
     }
@@ -111,7 +111,7 @@ impl Groups {
         let Some((key, _)) = self.0.entries(rows, at_most(destroyed, 1))?.pop() else {
             return Ok(());
         };
-        let left = self.0.ranks(rows, key.get(DESTROYED.len()..).ok_or(DAMAGED)?)?;
+        let left = self.0.ranks(rows, key.get(DESTROYED.len()..).ok_or(CORRUPT)?)?;
         self.0.remove(rows, at_most(left.clone(), CLEANUP_KEYS))?;
         if left.end - left.start <= CLEANUP_KEYS {
             self.0.put(rows, &key, None)?;
@@ -124,28 +124,28 @@ impl Groups {
         value.map(|value| Group::decode(name.clone(), value)).transpose()
     }
 
-    /// In the order of their names.
+    /// All groups, sorted by name.
     pub(super) fn all(&self, rows: &mut dyn Rows) -> Result<Vec<Group>, Halt> {
-        let found = self.under(rows, GROUPS)?.into_iter();
+        let found = self.scan_prefix(rows, GROUPS)?.into_iter();
         found.map(|(name, value)| Group::decode(name, value)).collect()
     }
 
-    /// The entries whose keys start with `prefix`, without it.
-    fn under(&self, rows: &mut dyn Rows, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    /// The entries whose keys start with `prefix`, with the prefix stripped.
+    fn scan_prefix(&self, rows: &mut dyn Rows, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, Halt> {
         let ranks = self.0.ranks(rows, prefix)?;
         let strip = |(key, value): (Bytes, Bytes)| match key.starts_with(prefix) {
             true => Ok((key.slice(prefix.len()..), value)),
-            false => Err(DAMAGED.into()),
+            false => Err(CORRUPT.into()),
         };
         self.0.entries(rows, ranks)?.into_iter().map(strip).collect()
     }
 
-    /// A group that exists after [`Groups::update`].
+    /// Allocates a group. It is not stored until [`Groups::update`] is called.
     pub(super) fn new_group(&mut self, name: &Bytes) -> Result<Group, Halt> {
         check_name(name)?;
         Ok(Group {
             name: name.clone(),
-            number: self.0.number(),
+            number: self.0.next_number(),
             last_delivered: 0,
             entries_read: None,
         })
@@ -169,8 +169,8 @@ impl Groups {
 
     /// The names of a group's consumers in order, each with the time when it was last seen.
     pub(super) fn consumers(&self, rows: &mut dyn Rows, group: &Group) -> Result<Vec<(Bytes, i64)>, Halt> {
-        let decode = |(name, mut seen): (Bytes, Bytes)| Ok((name, seen.try_get_i64().map_err(|_| DAMAGED)?));
-        self.under(rows, &group.key(b'c', b""))?
+        let decode = |(name, mut seen): (Bytes, Bytes)| Ok((name, seen.try_get_i64().map_err(|_| CORRUPT)?));
+        self.scan_prefix(rows, &group.key(b'c', b""))?
             .into_iter()
             .map(decode)
             .collect()
@@ -180,23 +180,23 @@ impl Groups {
         Ok(self.0.get(rows, &group.key(b'c', name))?.is_some())
     }
 
-    /// Notes that a consumer is active, and creates it if necessary.
-    pub(super) fn see_consumer(&mut self, rows: &mut dyn Rows, group: &Group, name: &[u8]) -> Done {
+    /// Updates a consumer's last-seen time, creating the consumer if necessary.
+    pub(super) fn touch_consumer(&mut self, rows: &mut dyn Rows, group: &Group, name: &[u8]) -> Done {
         check_name(name)?;
         let now = rows.now_ms().to_be_bytes();
         self.0.put(rows, &group.key(b'c', name), Some(&now)).map(drop)
     }
 
-    /// Deletes a consumer and its pending entries. Returns how many those were.
+    /// Deletes a consumer and its pending entries. Returns the number of entries.
     pub(super) fn delete_consumer(&mut self, rows: &mut dyn Rows, group: &Group, name: &[u8]) -> Result<u64, Halt> {
         self.0.put(rows, &group.key(b'c', name), None)?;
         let count = self.pending_count(rows, group, Some(name))?;
         for _ in 0..count.div_ceil(CHUNK) {
-            let ranks = at_most(self.0.ranks(rows, &group.list(Some(name)))?, CHUNK);
+            let ranks = at_most(self.0.ranks(rows, &group.pending_prefix(Some(name)))?, CHUNK);
             let owned = self.0.entries(rows, ranks.clone())?;
             self.0.remove(rows, ranks)?;
             for (key, _) in owned {
-                self.0.put(rows, &group.list_key(None, id_at_end(&key)), None)?;
+                self.0.put(rows, &group.pending_key(None, id_at_end(&key)), None)?;
             }
         }
         Ok(count)
@@ -208,11 +208,12 @@ impl Groups {
         group: &Group,
         consumer: Option<&[u8]>,
     ) -> Result<u64, Halt> {
-        let ranks = self.0.ranks(rows, &group.list(consumer))?;
+        let ranks = self.0.ranks(rows, &group.pending_prefix(consumer))?;
         Ok(ranks.end - ranks.start)
     }
 
-    /// The ranks of the group's or a consumer's pending entries from `lowest` to `highest`, until the next change.
+    /// The ranks of the group's or a consumer's pending entries in `lowest..=highest`. Any change to the map
+    /// invalidates them.
     pub(super) fn pending_ranks(
         &self,
         rows: &mut dyn Rows,
@@ -220,12 +221,12 @@ impl Groups {
         consumer: Option<&[u8]>,
         (lowest, highest): (Id, Id),
     ) -> Result<Range<u64>, Halt> {
-        let start = self.0.rank(rows, &group.list_key(consumer, lowest))?;
-        let end = self.0.ranks(rows, &group.list_key(consumer, highest))?.end;
+        let start = self.0.rank(rows, &group.pending_key(consumer, lowest))?;
+        let end = self.0.ranks(rows, &group.pending_key(consumer, highest))?.end;
         Ok(start..end.max(start))
     }
 
-    /// The entries at some [`Groups::pending_ranks`].
+    /// Reads the pending entries at ranks from [`Groups::pending_ranks`].
     pub(super) fn pending_at(
         &self,
         rows: &mut dyn Rows,
@@ -235,7 +236,7 @@ impl Groups {
         let mut found = Vec::new();
         for (key, value) in self.0.entries(rows, ranks)? {
             found.push(match value.is_empty() {
-                true => self.pending(rows, group, id_at_end(&key))?.ok_or(DAMAGED)?,
+                true => self.pending(rows, group, id_at_end(&key))?.ok_or(CORRUPT)?,
                 false => Pending::decode(id_at_end(&key), value)?,
             });
         }
@@ -243,39 +244,41 @@ impl Groups {
     }
 
     pub(super) fn pending(&self, rows: &mut dyn Rows, group: &Group, id: Id) -> Result<Option<Pending>, Halt> {
-        let value = self.0.get(rows, &group.list_key(None, id))?;
+        let value = self.0.get(rows, &group.pending_key(None, id))?;
         value.map(|value| Pending::decode(id, value)).transpose()
     }
 
-    /// Adds an entry to the pending list, or replaces it. Its consumer has passed [`Groups::see_consumer`].
+    /// Inserts or replaces a pending entry. Call [`Groups::touch_consumer`] for its consumer first.
     pub(super) fn set_pending(&mut self, rows: &mut dyn Rows, group: &Group, pending: &Pending) -> Done {
         let (id, mut value) = (pending.id, Vec::new());
         value.put_i64(pending.delivered_ms);
         value.put_i64(pending.deliveries);
         value.put_slice(&pending.consumer);
-        if let Some(previous) = self.0.put(rows, &group.list_key(None, id), Some(&value))? {
+        if let Some(previous) = self.0.put(rows, &group.pending_key(None, id), Some(&value))? {
             let owner = Pending::decode(id, previous)?.consumer;
             if owner == pending.consumer {
                 return Ok(());
             }
-            self.0.put(rows, &group.list_key(Some(&owner), id), None)?;
+            self.0.put(rows, &group.pending_key(Some(&owner), id), None)?;
         }
-        let owned = group.list_key(Some(&pending.consumer), id);
+        let owned = group.pending_key(Some(&pending.consumer), id);
         self.0.put(rows, &owned, Some(b"")).map(drop)
     }
 
     /// Removes an entry from the pending list. Returns whether it was there.
     pub(super) fn acknowledge(&mut self, rows: &mut dyn Rows, group: &Group, id: Id) -> Result<bool, Halt> {
-        let Some(value) = self.0.put(rows, &group.list_key(None, id), None)? else {
+        let Some(value) = self.0.put(rows, &group.pending_key(None, id), None)? else {
             return Ok(false);
         };
         let owner = Pending::decode(id, value)?.consumer;
-        self.0.put(rows, &group.list_key(Some(&owner), id), None).map(|_| true)
+        self.0
+            .put(rows, &group.pending_key(Some(&owner), id), None)
+            .map(|_| true)
     }
 }
 
 fn id_at_end(key: &[u8]) -> Id {
-    id::of(&key[key.len().saturating_sub(size_of::<Id>())..])
+    id::decode(&key[key.len().saturating_sub(size_of::<Id>())..])
 }
 
 fn check_name(name: &[u8]) -> Done {

@@ -10,9 +10,9 @@ pub(super) type Id = u128;
 
 const INVALID: &str = "ERR Invalid stream ID specified as stream command argument";
 
-/// `ms-sequence`, or `ms` with this sequence number.
-pub(super) fn parse(word: &[u8], sequence: u64) -> Result<Id, Halt> {
-    let text = str::from_utf8(word).map_err(|_| INVALID)?;
+/// Parses `ms-sequence`, or a bare `ms` with `sequence` as the default.
+pub(super) fn parse(arg: &[u8], sequence: u64) -> Result<Id, Halt> {
+    let text = str::from_utf8(arg).map_err(|_| INVALID)?;
     let (ms, sequence) = match text.split_once('-') {
         Some((ms, sequence)) => (ms, sequence.parse().map_err(|_| INVALID)?),
         None => (text, sequence),
@@ -20,36 +20,36 @@ pub(super) fn parse(word: &[u8], sequence: u64) -> Result<Id, Halt> {
     Ok(Id::from(ms.parse::<u64>().map_err(|_| INVALID)?) << 64 | Id::from(sequence))
 }
 
-/// The same, or `-` or `+`.
-pub(super) fn parse_bound(word: &[u8], sequence: u64) -> Result<Id, Halt> {
-    match word {
+/// Like [`parse`], but also accepts `-` and `+`.
+pub(super) fn parse_bound(arg: &[u8], sequence: u64) -> Result<Id, Halt> {
+    match arg {
         b"-" => Ok(0),
         b"+" => Ok(Id::MAX),
-        _ => parse(word, sequence),
+        _ => parse(arg, sequence),
     }
 }
 
-/// The first id of an interval. `(` excludes it.
-pub(super) fn parse_start(word: &[u8]) -> Result<Id, Halt> {
-    match word.strip_prefix(b"(") {
-        Some(word) => Ok(parse(word, 0)?
+/// Parses the start of an interval. A `(` prefix makes it exclusive.
+pub(super) fn parse_start(arg: &[u8]) -> Result<Id, Halt> {
+    match arg.strip_prefix(b"(") {
+        Some(arg) => Ok(parse(arg, 0)?
             .checked_add(1)
             .ok_or("ERR invalid start ID for the interval")?),
-        None => parse_bound(word, 0),
+        None => parse_bound(arg, 0),
     }
 }
 
-pub(super) fn parse_end(word: &[u8]) -> Result<Id, Halt> {
-    match word.strip_prefix(b"(") {
-        Some(word) => Ok(parse(word, u64::MAX)?
+pub(super) fn parse_end(arg: &[u8]) -> Result<Id, Halt> {
+    match arg.strip_prefix(b"(") {
+        Some(arg) => Ok(parse(arg, u64::MAX)?
             .checked_sub(1)
             .ok_or("ERR invalid end ID for the interval")?),
-        None => parse_bound(word, u64::MAX),
+        None => parse_bound(arg, u64::MAX),
     }
 }
 
-/// The id that some bytes start with.
-pub(super) fn of(mut entry: &[u8]) -> Id {
+/// Decodes the id in the first 16 bytes.
+pub(super) fn decode(mut entry: &[u8]) -> Id {
     entry.try_get_u128().unwrap_or_default()
 }
 

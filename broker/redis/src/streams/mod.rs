@@ -1,4 +1,5 @@
-//! Streams, with the replies of Redis 7.0. An entry is an id; its record has the fields and values, each behind its length in four bytes.
+//! Streams, with the replies of Redis 7.0. A tree entry is a stream id. Its record holds the fields and values, each
+//! prefixed with a 4-byte length.
 //!
 //! [`entries`] adds, trims and reads entries, and [`read`] has `XREAD` and `XREADGROUP`. [`groups`] stores consumer groups, on which
 //! [`xgroup`], [`pending`] and [`xinfo`] work.
@@ -19,31 +20,31 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 
-use crate::collection::{Collection, DAMAGED};
-use crate::commands::wrong_number;
-use crate::elements::is;
+use crate::collection::{CORRUPT, Collection};
+use crate::commands::wrong_arity;
+use crate::elements::is_keyword;
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
-use crate::server_commands::unknown_sub;
+use crate::server_commands::unknown_subcommand;
 use id::Id;
 
-const NO_KEY: &str = "ERR no such key";
+const NO_SUCH_KEY: &str = "ERR no such key";
 
 /// Checks the name and the number of arguments of a subcommand, which Redis does before it queues one in a transaction.
-pub(crate) fn check_subcommand(command: &str, words: &[Bytes]) -> Done {
+pub(crate) fn check_subcommand(command: &str, args: &[Bytes]) -> Done {
     let subcommands = match command {
         "xgroup" => xgroup::SUBCOMMANDS,
         "xinfo" => xinfo::SUBCOMMANDS,
         _ => return Ok(()),
     };
-    match subcommands.iter().find(|(name, ..)| is(&words[1], name)) {
-        Some((_, arity, _)) if arity.contains(&words.len()) => Ok(()),
-        Some((name, ..)) => Err(wrong_number(&format!("{command}|{name}"))),
-        None => Err(unknown_sub(&command.to_uppercase(), words)),
+    match subcommands.iter().find(|(name, ..)| is_keyword(&args[1], name)) {
+        Some((_, arity, _)) if arity.contains(&args.len()) => Ok(()),
+        Some((name, ..)) => Err(wrong_arity(&format!("{command}|{name}"))),
+        None => Err(unknown_subcommand(&command.to_uppercase(), args)),
     }
 }
 
-/// The name, the possible numbers of words, and the arguments for `HELP`.
+/// A subcommand's name, its allowed argument counts, and its syntax for `HELP`.
 type Subcommand = (&'static str, Range<usize>, &'static str);
 
 fn help(command: &str, subcommands: &[Subcommand], out: &mut Replies) -> Done {
@@ -54,40 +55,44 @@ fn help(command: &str, subcommands: &[Subcommand], out: &mut Replies) -> Done {
     Ok(())
 }
 
-fn subcommand_syntax(command: &str, words: &[Bytes]) -> Halt {
-    let name = shown(&words[1]);
+fn subcommand_syntax(command: &str, args: &[Bytes]) -> Halt {
+    let name = display_arg(&args[1]);
     Halt::Error(format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP.").into())
 }
 
-/// A client's word in an error.
-fn shown(word: &[u8]) -> Cow<'_, str> {
+/// Formats a client's argument for an error message.
+fn display_arg(word: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(word.split(|byte| *byte == 0).next().unwrap_or_default())
 }
 
 /// The ranks of the entries from `lowest` to `highest`.
-fn between(rows: &mut dyn Rows, stream: &Collection, lowest: Id, highest: Id) -> Result<Range<u64>, Halt> {
-    let start = stream.rank(rows, |entry| id::of(entry) < lowest)?;
-    Ok(start..stream.rank(rows, |entry| id::of(entry) <= highest)?.max(start))
+fn ranks_between(rows: &mut dyn Rows, stream: &Collection, lowest: Id, highest: Id) -> Result<Range<u64>, Halt> {
+    let start = stream.rank(rows, |entry| id::decode(entry) < lowest)?;
+    Ok(start..stream.rank(rows, |entry| id::decode(entry) <= highest)?.max(start))
 }
 
 fn has_entry(rows: &mut dyn Rows, stream: &Collection, id: Id) -> Result<bool, Halt> {
-    Ok(!between(rows, stream, id, id)?.is_empty())
+    Ok(!ranks_between(rows, stream, id, id)?.is_empty())
 }
 
 fn ids(rows: &mut dyn Rows, stream: &Collection, ranks: Range<u64>) -> Result<Vec<Id>, Halt> {
-    Ok(stream.entries(rows, ranks)?.iter().map(|entry| id::of(entry)).collect())
+    Ok(stream
+        .entries(rows, ranks)?
+        .iter()
+        .map(|entry| id::decode(entry))
+        .collect())
 }
 
 fn first_id(rows: &mut dyn Rows, stream: &Collection) -> Result<Option<Id>, Halt> {
     Ok(ids(rows, stream, 0..1)?.pop())
 }
 
-/// That of the last entry, which is below `stream.last` after a deletion.
+/// The id of the last existing entry. After a deletion it can be lower than `stream.last_id`.
 fn top_id(rows: &mut dyn Rows, stream: &Collection) -> Result<Option<Id>, Halt> {
     Ok(ids(rows, stream, stream.len().saturating_sub(1)..stream.len())?.pop())
 }
 
-/// The first `limit` of some ranks.
+/// Truncates `ranks` to at most `limit` ranks.
 fn at_most(ranks: Range<u64>, limit: u64) -> Range<u64> {
     ranks.start..ranks.end.min(ranks.start.saturating_add(limit))
 }
@@ -98,14 +103,14 @@ fn reply_entries(rows: &mut dyn Rows, stream: &mut Collection, ids: &[Id], out: 
 }
 
 fn reply_entry(rows: &mut dyn Rows, stream: &mut Collection, id: Id, out: &mut Replies) -> Done {
-    let (mut value, mut words) = (stream.value(rows, &id.to_be_bytes())?, Vec::new());
+    let (mut value, mut fields) = (stream.value(rows, &id.to_be_bytes())?, Vec::new());
     while let Ok(len) = value.try_get_u32() {
         let fits = len as usize <= value.len();
-        words.push(fits.then(|| value.split_to(len as usize)).ok_or(DAMAGED)?);
+        fields.push(fits.then(|| value.split_to(len as usize)).ok_or(CORRUPT)?);
     }
     out.array(2);
     id::reply(id, out);
-    out.array(words.len());
-    words.iter().for_each(|word| out.bulk(word));
+    out.array(fields.len());
+    fields.iter().for_each(|field| out.bulk(field));
     Ok(())
 }

@@ -4,23 +4,23 @@ use bytes::Bytes;
 
 use super::groups::{CHUNK, Group, Groups, Pending};
 use super::id::{self, Id};
-use super::{at_most, has_entry, reply_entries, shown};
-use crate::collection::{Collection, DAMAGED, Kind::Stream};
-use crate::elements::{integer, is};
+use super::{at_most, display_arg, has_entry, reply_entries};
+use crate::collection::{CORRUPT, Collection, Kind::Stream};
+use crate::elements::{is_keyword, parse_int};
 use crate::number::whole;
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
 
-/// `XAUTOCLAIM` examines so many entries for each that it may claim.
+/// `XAUTOCLAIM` examines at most `COUNT` times this many entries.
 const ATTEMPTS_PER_CLAIM: u64 = 10;
 
-/// The stream and the group that a command names first.
-fn open(rows: &mut dyn Rows, words: &[Bytes]) -> Result<(Collection, Groups, Group), Halt> {
-    let stream = Collection::open(rows, &words[1], Stream)?;
+/// Opens the stream `args[1]` and its group `args[2]`.
+fn open(rows: &mut dyn Rows, args: &[Bytes]) -> Result<(Collection, Groups, Group), Halt> {
+    let stream = Collection::open(rows, &args[1], Stream)?;
     let groups = Groups::open(rows, &stream)?;
-    let Some(group) = groups.get(rows, &words[2])? else {
-        let (key, group) = (shown(&words[1]), shown(&words[2]));
+    let Some(group) = groups.get(rows, &args[2])? else {
+        let (key, group) = (display_arg(&args[1]), display_arg(&args[2]));
         return Err(Halt::Error(
             format!("NOGROUP No such key '{key}' or consumer group '{group}'").into(),
         ));
@@ -28,31 +28,31 @@ fn open(rows: &mut dyn Rows, words: &[Bytes]) -> Result<(Collection, Groups, Gro
     Ok((stream, groups, group))
 }
 
-pub(crate) fn xack(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let stream = Collection::open(rows, &words[1], Stream)?;
+pub(crate) fn xack(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let stream = Collection::open(rows, &args[1], Stream)?;
     let (mut groups, mut count) = (Groups::open(rows, &stream)?, 0);
-    if let Some(group) = groups.get(rows, &words[2])? {
-        for word in &words[3..] {
-            count += i64::from(groups.acknowledge(rows, &group, id::parse(word, 0)?)?);
+    if let Some(group) = groups.get(rows, &args[2])? {
+        for arg in &args[3..] {
+            count += i64::from(groups.acknowledge(rows, &group, id::parse(arg, 0)?)?);
         }
     }
     out.number(count);
     groups.save(rows)
 }
 
-pub(crate) fn xpending(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (min_idle, rest) = match &words[3..] {
-        [] => return summary(rows, words, out),
+pub(crate) fn xpending(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let (min_idle, rest) = match &args[3..] {
+        [] => return summary(rows, args, out),
         rest if !(3..=6).contains(&rest.len()) => return Err(SYNTAX.into()),
-        [name, idle, rest @ ..] if is(name, "idle") => (integer(idle)?, rest),
+        [name, idle, rest @ ..] if is_keyword(name, "idle") => (parse_int(idle)?, rest),
         rest => (0, rest),
     };
     let [start, end, count, rest @ ..] = rest else {
         return Err(SYNTAX.into());
     };
-    let count = integer(count)?.max(0) as usize;
+    let count = parse_int(count)?.max(0) as usize;
     let interval = (id::parse_start(start)?, id::parse_end(end)?);
-    let (_, groups, group) = open(rows, words)?;
+    let (_, groups, group) = open(rows, args)?;
     let mut ranks = groups.pending_ranks(rows, &group, rest.first().map(|name| &name[..]), interval)?;
     let (now, mut found, mut listed) = (rows.now_ms(), 0, Replies::default());
     while !ranks.is_empty() && found < count {
@@ -81,8 +81,8 @@ pub(crate) fn xpending(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) 
     Ok(())
 }
 
-fn summary(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (_, groups, group) = open(rows, words)?;
+fn summary(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let (_, groups, group) = open(rows, args)?;
     let ranks = groups.pending_ranks(rows, &group, None, (0, Id::MAX))?;
     out.array(4);
     out.number((ranks.end - ranks.start) as i64);
@@ -97,7 +97,7 @@ fn summary(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
             groups
                 .pending_at(rows, &group, rank..rank + 1)?
                 .pop()
-                .ok_or(DAMAGED)?
+                .ok_or(CORRUPT)?
                 .id,
             out,
         );
@@ -116,7 +116,7 @@ fn summary(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     Ok(())
 }
 
-/// How entries are given to another consumer.
+/// The options and results of `XCLAIM` or `XAUTOCLAIM`.
 struct Claim {
     consumer: Bytes,
     min_idle_ms: i64,
@@ -127,10 +127,10 @@ struct Claim {
 }
 
 impl Claim {
-    fn new(rows: &dyn Rows, words: &[Bytes], invalid: &'static str) -> Result<Self, Halt> {
+    fn new(rows: &dyn Rows, args: &[Bytes], invalid: &'static str) -> Result<Self, Halt> {
         Ok(Claim {
-            consumer: words[3].clone(),
-            min_idle_ms: whole(&words[4]).ok_or(invalid)?,
+            consumer: args[3].clone(),
+            min_idle_ms: whole(&args[4]).ok_or(invalid)?,
             delivered_ms: rows.now_ms(),
             deliveries: None,
             only_ids: false,
@@ -140,7 +140,7 @@ impl Claim {
 
     fn take(&mut self, rows: &mut dyn Rows, groups: &mut Groups, group: &Group, id: Id, deliveries: i64) -> Done {
         if self.claimed.is_empty() {
-            groups.see_consumer(rows, group, &self.consumer)?;
+            groups.touch_consumer(rows, group, &self.consumer)?;
         }
         self.claimed.push(id);
         let pending = Pending {
@@ -166,29 +166,29 @@ fn reply_ids(ids: &[Id], out: &mut Replies) {
     ids.iter().for_each(|id| id::reply(*id, out));
 }
 
-pub(crate) fn xclaim(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (mut stream, mut groups, mut group) = open(rows, words)?;
-    let mut claim = Claim::new(rows, words, "ERR Invalid min-idle-time argument for XCLAIM")?;
-    let ids: Vec<Id> = words[5..].iter().map_while(|word| id::parse(word, 0).ok()).collect();
-    let (now, mut forces, mut last, mut options) = (rows.now_ms(), false, 0, words[5 + ids.len()..].iter());
+pub(crate) fn xclaim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let (mut stream, mut groups, mut group) = open(rows, args)?;
+    let mut claim = Claim::new(rows, args, "ERR Invalid min-idle-time argument for XCLAIM")?;
+    let ids: Vec<Id> = args[5..].iter().map_while(|arg| id::parse(arg, 0).ok()).collect();
+    let (now, mut forces, mut last, mut options) = (rows.now_ms(), false, 0, args[5 + ids.len()..].iter());
     while let Some(name) = options.next() {
         let invalid = |option: &str| Halt::Error(format!("ERR Invalid {option} option argument for XCLAIM").into());
-        let number = |word: &Bytes, option| whole(word).ok_or_else(|| invalid(option));
-        if is(name, "force") || is(name, "justid") {
-            forces |= is(name, "force");
-            claim.only_ids |= is(name, "justid");
+        let number = |arg: &Bytes, option| whole(arg).ok_or_else(|| invalid(option));
+        if is_keyword(name, "force") || is_keyword(name, "justid") {
+            forces |= is_keyword(name, "force");
+            claim.only_ids |= is_keyword(name, "justid");
             continue;
         }
         match options.next() {
-            Some(ms) if is(name, "idle") => claim.delivered_ms = now.saturating_sub(number(ms, "IDLE")?),
-            Some(ms) if is(name, "time") => claim.delivered_ms = number(ms, "TIME")?,
-            Some(count) if is(name, "retrycount") => {
+            Some(ms) if is_keyword(name, "idle") => claim.delivered_ms = now.saturating_sub(number(ms, "IDLE")?),
+            Some(ms) if is_keyword(name, "time") => claim.delivered_ms = number(ms, "TIME")?,
+            Some(count) if is_keyword(name, "retrycount") => {
                 claim.deliveries = Some(number(count, "RETRYCOUNT")?).filter(|count| *count >= 0)
             }
-            Some(word) if is(name, "lastid") => last = id::parse(word, 0)?,
+            Some(arg) if is_keyword(name, "lastid") => last = id::parse(arg, 0)?,
             _ => {
                 return Err(Halt::Error(
-                    format!("ERR Unrecognized XCLAIM option '{}'", shown(name)).into(),
+                    format!("ERR Unrecognized XCLAIM option '{}'", display_arg(name)).into(),
                 ));
             }
         }
@@ -212,27 +212,27 @@ pub(crate) fn xclaim(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
     groups.save(rows)
 }
 
-pub(crate) fn xautoclaim(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let mut claim = Claim::new(rows, words, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
-    let (start, mut count, mut options) = (id::parse_start(&words[5])?, 100, &words[6..]);
+pub(crate) fn xautoclaim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let mut claim = Claim::new(rows, args, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
+    let (start, mut count, mut options) = (id::parse_start(&args[5])?, 100, &args[6..]);
     while !options.is_empty() {
         options = match options {
-            [name, word, rest @ ..] if is(name, "count") => {
-                let given = whole(word).filter(|count| (1..=i64::MAX / 16).contains(count));
+            [name, arg, rest @ ..] if is_keyword(name, "count") => {
+                let given = whole(arg).filter(|count| (1..=i64::MAX / 16).contains(count));
                 count = given.ok_or("ERR COUNT must be > 0")? as u64;
                 rest
             }
-            [name, rest @ ..] if is(name, "justid") => {
+            [name, rest @ ..] if is_keyword(name, "justid") => {
                 claim.only_ids = true;
                 rest
             }
             _ => return Err(SYNTAX.into()),
         };
     }
-    let (mut stream, mut groups, group) = open(rows, words)?;
+    let (mut stream, mut groups, group) = open(rows, args)?;
     let ranks = groups.pending_ranks(rows, &group, None, (start, Id::MAX))?;
     let attempts = count * ATTEMPTS_PER_CLAIM;
-    // One more gives the cursor.
+    // The extra entry supplies the next cursor.
     let candidates = groups.pending_at(rows, &group, at_most(ranks, attempts + 1))?;
     let (mut deleted, mut cursor) = (Vec::new(), 0);
     for (examined, pending) in (0..).zip(candidates) {

@@ -1,4 +1,5 @@
-//! One attempt of `XREAD` or `XREADGROUP`. [`blocking`](crate::blocking) decides whether the client waits after an empty one.
+//! One non-blocking attempt of `XREAD` or `XREADGROUP`. [`blocking`](crate::blocking) decides whether the client waits
+//! after an empty result.
 
 use std::ops::Range;
 
@@ -7,9 +8,9 @@ use bytes::Bytes;
 use super::counters::Counters;
 use super::groups::{Group, Groups, Pending};
 use super::id::{self, Id};
-use super::{at_most, has_entry, ids, reply_entries, reply_entry, shown};
-use crate::collection::{Collection, DAMAGED, Kind::Stream};
-use crate::elements::{integer, is};
+use super::{at_most, display_arg, has_entry, ids, reply_entries, reply_entry};
+use crate::collection::{CORRUPT, Collection, Kind::Stream};
+use crate::elements::{is_keyword, parse_int};
 use crate::number::whole;
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
@@ -28,42 +29,42 @@ pub(crate) struct ReadArgs<'w> {
     /// The names of the group and the consumer.
     member: Option<(&'w Bytes, &'w Bytes)>,
     no_ack: bool,
-    /// The places of the keys among the words. As many ids follow.
+    /// The argument indexes of the keys. One id per key follows them.
     pub(crate) keys: Range<usize>,
 }
 
 impl<'w> ReadArgs<'w> {
-    pub(crate) fn parse(words: &'w [Bytes]) -> Result<Self, Halt> {
-        let has_group = is(&words[0], "xreadgroup");
+    pub(crate) fn parse(args: &'w [Bytes]) -> Result<Self, Halt> {
+        let has_group = is_keyword(&args[0], "xreadgroup");
         let group_only = |option: &str| match has_group {
             true => Ok(()),
             false => Err(Halt::Error(
                 format!("ERR The {option} option is only supported by XREADGROUP. You called XREAD instead.").into(),
             )),
         };
-        let (mut count, mut block_ms, mut member, mut no_ack, mut rest) = (None, None, None, false, &words[1..]);
+        let (mut count, mut block_ms, mut member, mut no_ack, mut rest) = (None, None, None, false, &args[1..]);
         let streams = loop {
             rest = match rest {
-                [name, limit, rest @ ..] if is(name, "count") => {
-                    count = u64::try_from(integer(limit)?).ok().filter(|count| *count > 0);
+                [name, limit, rest @ ..] if is_keyword(name, "count") => {
+                    count = u64::try_from(parse_int(limit)?).ok().filter(|count| *count > 0);
                     rest
                 }
-                [name, ms, rest @ ..] if is(name, "block") => {
+                [name, ms, rest @ ..] if is_keyword(name, "block") => {
                     let ms = whole(ms).ok_or("ERR timeout is not an integer or out of range")?;
                     block_ms = Some(u64::try_from(ms).map_err(|_| "ERR timeout is negative")?);
                     rest
                 }
-                [name, group, consumer, rest @ ..] if is(name, "group") => {
+                [name, group, consumer, rest @ ..] if is_keyword(name, "group") => {
                     group_only("GROUP")?;
                     member = Some((group, consumer));
                     rest
                 }
-                [name, rest @ ..] if is(name, "noack") => {
+                [name, rest @ ..] if is_keyword(name, "noack") => {
                     group_only("NOACK")?;
                     no_ack = true;
                     rest
                 }
-                [name, rest @ ..] if is(name, "streams") && !rest.is_empty() => break rest.len(),
+                [name, rest @ ..] if is_keyword(name, "streams") && !rest.is_empty() => break rest.len(),
                 _ => return Err(SYNTAX.into()),
             };
         };
@@ -78,27 +79,27 @@ impl<'w> ReadArgs<'w> {
             block_ms,
             member,
             no_ack,
-            keys: words.len() - streams..words.len() - streams / 2,
+            keys: args.len() - streams..args.len() - streams / 2,
         })
     }
 
     /// Checks one stream's arguments. Returns the id after which to read, or `None` for the group's new entries.
-    fn start(&self, rows: &mut dyn Rows, key: &Bytes, word: &[u8]) -> Result<Option<Id>, Halt> {
+    fn start_id(&self, rows: &mut dyn Rows, key: &Bytes, arg: &[u8]) -> Result<Option<Id>, Halt> {
         let stream = Collection::open(rows, key, Stream)?;
         if let Some((group, _)) = self.member
             && Groups::open(rows, &stream)?.get(rows, group)?.is_none()
         {
-            let (key, group) = (shown(key), shown(group));
+            let (key, group) = (display_arg(key), display_arg(group));
             let error =
                 format!("NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option");
             return Err(Halt::Error(error.into()));
         }
-        match (word, self.member) {
-            (b"$", None) => Ok(Some(stream.last)),
+        match (arg, self.member) {
+            (b"$", None) => Ok(Some(stream.last_id)),
             (b"$", Some(_)) => Err(LAST_WITH_GROUP.into()),
             (b">", None) => Err(NEW_WITHOUT_GROUP.into()),
             (b">", Some(_)) => Ok(None),
-            _ => id::parse(word, 0).map(Some),
+            _ => id::parse(arg, 0).map(Some),
         }
     }
 
@@ -109,7 +110,7 @@ impl<'w> ReadArgs<'w> {
             return self.read_after(rows, &mut stream, after.unwrap_or(0), out).map(drop);
         };
         let mut groups = Groups::open(rows, &stream)?;
-        let mut group = groups.get(rows, name)?.ok_or(DAMAGED)?;
+        let mut group = groups.get(rows, name)?.ok_or(CORRUPT)?;
         match after {
             Some(after) => self.redeliver(rows, &mut stream, (&mut groups, &group, consumer), after, out)?,
             None => {
@@ -129,7 +130,7 @@ impl<'w> ReadArgs<'w> {
         after: Id,
         out: &mut Replies,
     ) -> Result<Vec<Id>, Halt> {
-        let start = stream.rank(rows, |entry| id::of(entry) <= after)?;
+        let start = stream.rank(rows, |entry| id::decode(entry) <= after)?;
         let found = ids(
             rows,
             stream,
@@ -141,7 +142,7 @@ impl<'w> ReadArgs<'w> {
         Ok(found)
     }
 
-    /// Notes that a consumer has received new entries.
+    /// Records the delivery of new entries to a consumer.
     fn deliver(
         &self,
         rows: &mut dyn Rows,
@@ -149,7 +150,7 @@ impl<'w> ReadArgs<'w> {
         (groups, group, consumer): (&mut Groups, &mut Group, &Bytes),
         found: Vec<Id>,
     ) -> Done {
-        groups.see_consumer(rows, group, consumer)?;
+        groups.touch_consumer(rows, group, consumer)?;
         let counters = Counters::read(rows, stream)?;
         for id in found {
             counters.advance(group, id);
@@ -175,7 +176,7 @@ impl<'w> ReadArgs<'w> {
         after: Id,
         out: &mut Replies,
     ) -> Done {
-        groups.see_consumer(rows, group, consumer)?;
+        groups.touch_consumer(rows, group, consumer)?;
         let ranks = match after.checked_add(1) {
             Some(lowest) => groups.pending_ranks(rows, group, Some(consumer), (lowest, Id::MAX))?,
             None => 0..0,
@@ -201,7 +202,7 @@ pub(crate) fn xread(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
     let args = ReadArgs::parse(words)?;
     let mut starts = Vec::new();
     for (key, word) in words[args.keys.clone()].iter().zip(&words[args.keys.end..]) {
-        starts.push((key, args.start(rows, key, word)?));
+        starts.push((key, args.start_id(rows, key, word)?));
     }
     let (mut found, mut count) = (Replies::default(), 0);
     found.is_3 = out.is_3;

@@ -3,12 +3,12 @@ use std::collections::BTreeSet;
 use crate::collection::is_abandoned;
 use crate::layout::part_of;
 use crate::rows::tests::InMemory;
-use crate::tests::{ask, check};
+use crate::tests::{check, run};
 
 fn stream_with_group(entries: usize) -> InMemory {
     let mut rows = InMemory::default();
     for ms in 1..=entries {
-        ask(&mut rows, &format!("XADD s {ms} f v"));
+        run(&mut rows, &format!("XADD s {ms} f v"));
     }
     check(&mut rows, &[("XGROUP CREATE s g 0", "+OK")]);
     rows
@@ -17,9 +17,9 @@ fn stream_with_group(entries: usize) -> InMemory {
 #[test]
 fn idle_entries_are_claimed_and_deleted_ones_dropped() {
     let mut rows = stream_with_group(3);
-    ask(&mut rows, "XREADGROUP GROUP g ana COUNT 2 STREAMS s >");
+    run(&mut rows, "XREADGROUP GROUP g ana COUNT 2 STREAMS s >");
     rows.now_ms += 100;
-    ask(&mut rows, "XREADGROUP GROUP g bo STREAMS s >");
+    run(&mut rows, "XREADGROUP GROUP g bo STREAMS s >");
     rows.now_ms += 20;
     check(
         &mut rows,
@@ -35,15 +35,15 @@ fn idle_entries_are_claimed_and_deleted_ones_dropped() {
             ("XPENDING s g - + 9 ana", "*0"),
         ],
     );
-    assert!(ask(&mut rows, "XINFO CONSUMERS s g").contains("ana $7 pending :0 $4 idle :120"));
+    assert!(run(&mut rows, "XINFO CONSUMERS s g").contains("ana $7 pending :0 $4 idle :120"));
 }
 
 #[test]
-fn a_large_pending_list_is_changed_in_few_records_and_leaves_none() {
+fn large_pending_list_updates_few_records_and_leaks_none() {
     let mut rows = stream_with_group(3_000);
     let empty = rows.rows.len();
     for consumer in ["ana", "bo", "ana"] {
-        ask(
+        run(
             &mut rows,
             &format!("XREADGROUP GROUP g {consumer} COUNT 1000 STREAMS s >"),
         );
@@ -78,12 +78,12 @@ fn a_large_pending_list_is_changed_in_few_records_and_leaves_none() {
 }
 
 #[test]
-fn groups_follow_their_stream_and_leave_its_head_as_released() {
+fn groups_follow_rename_and_delete_without_changing_head_record() {
     let mut rows = InMemory::default();
     check(&mut rows, &[("XADD s 1 f v", "$3 1-0")]);
     let head = rows.rows[&b"s\0k"[..]].clone();
     check(&mut rows, &[("XGROUP CREATE s g 0", "+OK")]);
-    ask(&mut rows, "XREADGROUP GROUP g ana STREAMS s >");
+    run(&mut rows, "XREADGROUP GROUP g ana STREAMS s >");
     assert_eq!(rows.rows[&b"s\0k"[..]], head);
     check(
         &mut rows,
@@ -99,7 +99,7 @@ fn groups_follow_their_stream_and_leave_its_head_as_released() {
 }
 
 #[test]
-fn approximate_trims_remove_hundreds() {
+fn approximate_trim_removes_multiples_of_100() {
     check(
         &mut stream_with_group(450),
         &[

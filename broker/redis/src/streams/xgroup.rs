@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::groups::{Group, Groups};
-use super::{Subcommand, help, id, shown, subcommand_syntax};
+use super::{Subcommand, display_arg, help, id, subcommand_syntax};
 use crate::collection::{Collection, Kind::Stream};
-use crate::elements::{integer, is};
+use crate::elements::{is_keyword, parse_int};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 
@@ -21,24 +21,24 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
 const NO_STREAM: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the \
                          MKSTREAM option to create an empty stream automatically.";
 
-pub(crate) fn xgroup(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let [_, subcommand, key, name, ..] = words else {
+pub(crate) fn xgroup(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let [_, subcommand, key, name, ..] = args else {
         return help("XGROUP", SUBCOMMANDS, out);
     };
-    let (makes_stream, entries_read) = options(words)?;
+    let (creates_stream, entries_read) = parse_options(args)?;
     let mut stream = Collection::open(rows, key, Stream)?;
-    if !stream.exists() && !makes_stream {
+    if !stream.exists() && !creates_stream {
         return Err(NO_STREAM.into());
     }
     let mut groups = Groups::open(rows, &stream)?;
     let group = groups.get(rows, name)?;
     let existing = |group: Option<Group>| group.ok_or_else(|| no_group(key, name));
     match subcommand.to_ascii_lowercase().as_slice() {
-        b"create" if words.len() <= 8 => {
-            let last = if words[4] == "$" {
-                stream.last
+        b"create" if args.len() <= 8 => {
+            let last = if args[4] == "$" {
+                stream.last_id
             } else {
-                id::parse(&words[4], 0)?
+                id::parse(&args[4], 0)?
             };
             if group.is_some() {
                 return Err("BUSYGROUP Consumer Group name already exists".into());
@@ -51,12 +51,12 @@ pub(crate) fn xgroup(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
             }
             out.ok();
         }
-        b"setid" if words.len() <= 7 => {
+        b"setid" if args.len() <= 7 => {
             let mut group = existing(group)?;
-            let last = if words[4] == "$" {
-                stream.last
+            let last = if args[4] == "$" {
+                stream.last_id
             } else {
-                id::parse_bound(&words[4], 0)?
+                id::parse_bound(&args[4], 0)?
             };
             (group.last_delivered, group.entries_read) = (last, entries_read);
             groups.update(rows, &group)?;
@@ -66,44 +66,44 @@ pub(crate) fn xgroup(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
             out.number(i64::from(group.is_some()));
             if let Some(group) = group {
                 groups.destroy(rows, &group)?;
-                // A write of the head reaches the clients that are blocked in the group.
+                // Writing the head wakes the clients that are blocked on this group.
                 stream.touch();
             }
         }
         b"createconsumer" => {
             let group = existing(group)?;
-            let is_new = !groups.has_consumer(rows, &group, &words[4])?;
+            let is_new = !groups.has_consumer(rows, &group, &args[4])?;
             if is_new {
-                groups.see_consumer(rows, &group, &words[4])?;
+                groups.touch_consumer(rows, &group, &args[4])?;
             }
             out.number(i64::from(is_new));
         }
-        b"delconsumer" => out.number(groups.delete_consumer(rows, &existing(group)?, &words[4])? as i64),
-        _ => return Err(subcommand_syntax("XGROUP", words)),
+        b"delconsumer" => out.number(groups.delete_consumer(rows, &existing(group)?, &args[4])? as i64),
+        _ => return Err(subcommand_syntax("XGROUP", args)),
     }
     groups.save(rows)?;
     stream.save(rows)
 }
 
-/// `MKSTREAM` and `ENTRIESREAD`.
-fn options(words: &[Bytes]) -> Result<(bool, Option<i64>), Halt> {
-    let (mut makes_stream, mut entries_read, mut rest) = (false, None, words.get(5..).unwrap_or_default());
+/// Parses `MKSTREAM` and `ENTRIESREAD`.
+fn parse_options(args: &[Bytes]) -> Result<(bool, Option<i64>), Halt> {
+    let (mut creates_stream, mut entries_read, mut rest) = (false, None, args.get(5..).unwrap_or_default());
     loop {
         rest = match rest {
-            [] => return Ok((makes_stream, entries_read)),
-            [name, rest @ ..] if is(name, "mkstream") && is(&words[1], "create") => {
-                makes_stream = true;
+            [] => return Ok((creates_stream, entries_read)),
+            [name, rest @ ..] if is_keyword(name, "mkstream") && is_keyword(&args[1], "create") => {
+                creates_stream = true;
                 rest
             }
-            [name, count, rest @ ..] if is(name, "entriesread") => {
-                entries_read = match integer(count)? {
+            [name, count, rest @ ..] if is_keyword(name, "entriesread") => {
+                entries_read = match parse_int(count)? {
                     ..-1 => return Err("ERR value for ENTRIESREAD must be positive or -1".into()),
                     -1 => None,
                     count => Some(count),
                 };
                 rest
             }
-            _ => return Err(subcommand_syntax("XGROUP", words)),
+            _ => return Err(subcommand_syntax("XGROUP", args)),
         };
     }
 }
@@ -112,8 +112,8 @@ pub(super) fn no_group(key: &[u8], name: &[u8]) -> Halt {
     Halt::Error(
         format!(
             "NOGROUP No such consumer group '{}' for key name '{}'",
-            shown(name),
-            shown(key)
+            display_arg(name),
+            display_arg(key)
         )
         .into(),
     )

@@ -6,9 +6,11 @@ use super::counters::Counters;
 use super::groups::{Group, Groups};
 use super::id::{self, Id};
 use super::xgroup::no_group;
-use super::{NO_KEY, Subcommand, at_most, first_id, help, ids, reply_entries, reply_entry, subcommand_syntax, top_id};
+use super::{
+    NO_SUCH_KEY, Subcommand, at_most, first_id, help, ids, reply_entries, reply_entry, subcommand_syntax, top_id,
+};
 use crate::collection::{Collection, Kind::Stream};
-use crate::elements::{integer, is};
+use crate::elements::{is_keyword, parse_int};
 use crate::reply::Replies;
 use crate::rows::{Done, Rows};
 
@@ -22,35 +24,35 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
 /// Entries of each list in `XINFO STREAM FULL` without `COUNT`.
 const DEFAULT_COUNT: u64 = 10;
 
-pub(crate) fn xinfo(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let [_, subcommand, key, options @ ..] = words else {
+pub(crate) fn xinfo(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let [_, subcommand, key, options @ ..] = args else {
         return help("XINFO", SUBCOMMANDS, out);
     };
     let mut stream = Collection::open(rows, key, Stream)?;
     if !stream.exists() {
-        return Err(NO_KEY.into());
+        return Err(NO_SUCH_KEY.into());
     }
     let (groups, counters) = (Groups::open(rows, &stream)?, Counters::read(rows, &stream)?);
     let limit = match options {
-        [name] if is(subcommand, "consumers") => {
+        [name] if is_keyword(subcommand, "consumers") => {
             let group = groups.get(rows, name)?.ok_or_else(|| no_group(key, name))?;
             return list_consumers(rows, &groups, &group, out);
         }
-        [] if is(subcommand, "groups") => return list_groups(rows, &groups, &counters, out),
+        [] if is_keyword(subcommand, "groups") => return list_groups(rows, &groups, &counters, out),
         [] => None,
-        [full] if is(full, "full") => Some(DEFAULT_COUNT),
-        [full, name, count] if is(full, "full") && is(name, "count") => Some(match integer(count)? {
+        [full] if is_keyword(full, "full") => Some(DEFAULT_COUNT),
+        [full, name, count] if is_keyword(full, "full") && is_keyword(name, "count") => Some(match parse_int(count)? {
             ..0 => DEFAULT_COUNT,
             0 => u64::MAX,
             count => count as u64,
         }),
-        _ => return Err(subcommand_syntax("XINFO", words)),
+        _ => return Err(subcommand_syntax("XINFO", args)),
     };
     out.map(if limit.is_some() { 9 } else { 10 });
     describe_stream(&counters, out);
     let all = groups.all(rows)?;
     let Some(limit) = limit else {
-        number("groups", Some(all.len() as i64), out);
+        int_field("groups", Some(all.len() as i64), out);
         for (name, id) in [
             ("first-entry", first_id(rows, &stream)?),
             ("last-entry", top_id(rows, &stream)?),
@@ -77,25 +79,25 @@ pub(crate) fn xinfo(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
 }
 
 fn describe_stream(counters: &Counters, out: &mut Replies) {
-    number("length", Some(counters.len), out);
-    // Clients expect these two. They are estimated from Redis' 100 entries per key.
+    int_field("length", Some(counters.len), out);
+    // Clients expect the radix tree fields. They are estimated from Redis' 100 entries per key.
     let keys = (counters.len + 99) / 100;
-    number("radix-tree-keys", Some(keys), out);
-    number("radix-tree-nodes", Some(keys + 1), out);
-    named_id("last-generated-id", counters.last, out);
-    named_id("max-deleted-entry-id", counters.max_deleted, out);
-    number("entries-added", Some(counters.added), out);
-    named_id("recorded-first-entry-id", counters.first, out);
+    int_field("radix-tree-keys", Some(keys), out);
+    int_field("radix-tree-nodes", Some(keys + 1), out);
+    id_field("last-generated-id", counters.last, out);
+    id_field("max-deleted-entry-id", counters.max_deleted, out);
+    int_field("entries-added", Some(counters.added), out);
+    id_field("recorded-first-entry-id", counters.first, out);
 }
 
 fn list_groups(rows: &mut dyn Rows, groups: &Groups, counters: &Counters, out: &mut Replies) -> Done {
     let all = groups.all(rows)?;
     out.array(all.len());
     for group in &all {
-        named(6, &group.name, out);
-        number("consumers", Some(groups.consumers(rows, group)?.len() as i64), out);
-        number("pending", Some(groups.pending_count(rows, group, None)? as i64), out);
-        progress(group, counters, out);
+        start_named_map(6, &group.name, out);
+        int_field("consumers", Some(groups.consumers(rows, group)?.len() as i64), out);
+        int_field("pending", Some(groups.pending_count(rows, group, None)? as i64), out);
+        progress_fields(group, counters, out);
     }
     Ok(())
 }
@@ -104,13 +106,13 @@ fn list_consumers(rows: &mut dyn Rows, groups: &Groups, group: &Group, out: &mut
     let consumers = groups.consumers(rows, group)?;
     out.array(consumers.len());
     for (name, seen_ms) in consumers {
-        named(3, &name, out);
-        number(
+        start_named_map(3, &name, out);
+        int_field(
             "pending",
             Some(groups.pending_count(rows, group, Some(&name))? as i64),
             out,
         );
-        number("idle", Some(rows.now_ms().saturating_sub(seen_ms).max(0)), out);
+        int_field("idle", Some(rows.now_ms().saturating_sub(seen_ms).max(0)), out);
     }
     Ok(())
 }
@@ -125,7 +127,7 @@ fn describe_group(
     let begin = out.len();
     let list_pending = |rows: &mut dyn Rows, consumer: Option<&[u8]>, out: &mut Replies| -> Done {
         let ranks = groups.pending_ranks(rows, group, consumer, (0, Id::MAX))?;
-        number("pel-count", Some((ranks.end - ranks.start) as i64), out);
+        int_field("pel-count", Some((ranks.end - ranks.start) as i64), out);
         let found = groups.pending_at(rows, group, at_most(ranks, limit))?;
         out.bulk(b"pending");
         out.array(found.len());
@@ -140,34 +142,34 @@ fn describe_group(
         }
         out.check_length(begin)
     };
-    named(7, &group.name, out);
-    progress(group, counters, out);
+    start_named_map(7, &group.name, out);
+    progress_fields(group, counters, out);
     list_pending(rows, None, out)?;
     let consumers = groups.consumers(rows, group)?;
     out.bulk(b"consumers");
     out.array(consumers.len());
     for (name, seen_ms) in consumers {
-        named(4, &name, out);
-        number("seen-time", Some(seen_ms), out);
+        start_named_map(4, &name, out);
+        int_field("seen-time", Some(seen_ms), out);
         list_pending(rows, Some(&name), out)?;
     }
     Ok(())
 }
 
-fn progress(group: &Group, counters: &Counters, out: &mut Replies) {
-    named_id("last-delivered-id", group.last_delivered, out);
-    number("entries-read", group.entries_read, out);
-    number("lag", counters.lag(group), out);
+fn progress_fields(group: &Group, counters: &Counters, out: &mut Replies) {
+    id_field("last-delivered-id", group.last_delivered, out);
+    int_field("entries-read", group.entries_read, out);
+    int_field("lag", counters.lag(group), out);
 }
 
 /// Starts a map whose first field is the name.
-fn named(fields: usize, name: &[u8], out: &mut Replies) {
+fn start_named_map(fields: usize, name: &[u8], out: &mut Replies) {
     out.map(fields);
     out.bulk(b"name");
     out.bulk(name);
 }
 
-fn number(field: &str, value: Option<i64>, out: &mut Replies) {
+fn int_field(field: &str, value: Option<i64>, out: &mut Replies) {
     out.bulk(field.as_bytes());
     match value {
         Some(value) => out.number(value),
@@ -175,7 +177,7 @@ fn number(field: &str, value: Option<i64>, out: &mut Replies) {
     }
 }
 
-fn named_id(field: &str, value: Id, out: &mut Replies) {
+fn id_field(field: &str, value: Id, out: &mut Replies) {
     out.bulk(field.as_bytes());
     id::reply(value, out);
 }

@@ -21,9 +21,9 @@ fn element_records(rows: &InMemory) -> usize {
 }
 
 #[test]
-fn a_long_list_is_trimmed_with_few_writes_and_leaves_nothing() {
+fn long_list_trim_takes_few_writes_and_leaks_no_records() {
     let mut rows = InMemory::default();
-    ask(&mut rows, &format!("RPUSH l {}", numbered(12_000, |it| it.to_string())));
+    run(&mut rows, &format!("RPUSH l {}", numbered(12_000, |it| it.to_string())));
     let before = rows.rows.clone();
     check(&mut rows, &[("LTRIM l 5000 5099", "+OK")]);
     let changed = rows.rows.iter().filter(|(key, row)| before.get(*key) != Some(row));
@@ -38,7 +38,7 @@ fn a_long_list_is_trimmed_with_few_writes_and_leaves_nothing() {
             ("LINDEX l -1", "$4 5099"),
         ],
     );
-    (0..100).for_each(|_| _ = ask(&mut rows, "LPOP l"));
+    (0..100).for_each(|_| _ = run(&mut rows, "LPOP l"));
     assert!(rows.rows.keys().all(|key| *key == MARK));
 }
 
@@ -49,7 +49,7 @@ fn trimmed_members_are_gone_at_once_and_can_be_added_again() {
         for _ in 0..6 {
             let added =
                 Vec::from_iter((0..1_200).map(|_| (random.random_range(0..3), random.random_range(1_000..3_000))));
-            ask(
+            run(
                 &mut rows,
                 &format!(
                     "ZADD z {}",
@@ -73,7 +73,7 @@ fn trimmed_members_are_gone_at_once_and_can_be_added_again() {
                 let score = model
                     .get(&member)
                     .map_or("$-1".to_owned(), |score| format!("$1 {score}"));
-                assert_eq!(ask(&mut rows, &format!("ZSCORE z {member}")), score, "seed {seed}");
+                assert_eq!(run(&mut rows, &format!("ZSCORE z {member}")), score, "seed {seed}");
             }
         }
         while sweep(&mut rows, 1_000) > 0 {}
@@ -88,10 +88,10 @@ fn trimmed_members_are_gone_at_once_and_can_be_added_again() {
 #[test]
 fn writes_delete_the_garbage_of_a_busy_stream() {
     let mut rows = InMemory::default();
-    (1..=700).for_each(|id| _ = ask(&mut rows, &format!("XADD x {id} f v")));
+    (1..=700).for_each(|id| _ = run(&mut rows, &format!("XADD x {id} f v")));
     check(&mut rows, &[("XTRIM x MAXLEN 10", ":690")]);
     assert!(element_records(&rows) > 500);
-    (701..=740).for_each(|id| _ = ask(&mut rows, &format!("XADD x {id} f v")));
+    (701..=740).for_each(|id| _ = run(&mut rows, &format!("XADD x {id} f v")));
     // 50 entries, and the stream's counters.
     assert_eq!((element_records(&rows), sweep(&mut rows, 1_000)), (51, 0));
 }

@@ -25,47 +25,49 @@ pub use serving::Serving;
 
 const WRITER_GONE: &str = "ERR the connection that served this command has ended; an element may have been removed";
 
-/// The waiters for one key by the type that they await and their arrival, each with the index of that key among its own.
+/// The waiters for one key, ordered by awaited type and then arrival. Each has the index of this key among its awaited
+/// keys.
 type Queue = BTreeMap<(u8, u64), (Arc<Blocked>, usize)>;
 
 /// All blocked clients of a node.
 #[derive(Default)]
 pub struct Waiters {
-    /// By table, and by the key of a collection's head.
+    /// Keyed by table, then by the key of the collection's head record.
     queues: RwLock<HashMap<String, HashMap<Bytes, Queue>>>,
-    /// Orders arrivals, releases and the starts of batches.
+    /// A logical clock that orders arrivals, claim releases and batch starts.
     clock: AtomicU64,
 }
 
 struct Blocked {
     command: &'static Command,
-    words: Vec<Bytes>,
-    is_3: bool,
+    args: Vec<Bytes>,
+    is_resp3: bool,
     state: Mutex<State>,
-    bell: Notify,
+    notify: Notify,
 }
 
 enum State {
-    /// Batches that started before this time may have missed it.
+    /// Waiting since this logical time. Batches that started earlier may have missed the waiter.
     Waiting(u64),
     Claimed,
-    Answered(Replies),
+    Served(Replies),
     Gone,
 }
 
 impl Waiters {
-    /// Queues a client whose command has found nothing. It must then make one [`Serving::for_waiter`], for a write since that attempt.
-    pub fn add(self: &Arc<Self>, table: &str, command: &'static Command, words: &[Bytes], is_3: bool) -> Waiter {
+    /// Queues a client whose command found no element. The caller must then run a batch with [`Serving::for_waiter`],
+    /// to catch writes since that attempt.
+    pub fn add(self: &Arc<Self>, table: &str, command: &'static Command, args: &[Bytes], is_resp3: bool) -> Waiter {
         let mut queues = self.queues.write();
         let arrival = self.tick();
         let blocked = Arc::new(Blocked {
             command,
-            words: words.iter().map(|word| Bytes::copy_from_slice(word)).collect(),
-            is_3,
+            args: args.iter().map(|word| Bytes::copy_from_slice(word)).collect(),
+            is_resp3,
             state: Mutex::new(State::Waiting(arrival)),
-            bell: Notify::new(),
+            notify: Notify::new(),
         });
-        let heads: Vec<_> = awaited_keys(command, words)
+        let heads: Vec<_> = awaited_keys(command, args)
             .map(|key| head(&stored(key, true)))
             .collect();
         let of_table = queues.entry(table.to_owned()).or_default();
@@ -105,7 +107,7 @@ impl Waiters {
     }
 }
 
-/// A client's place in the queues, until it is dropped.
+/// A blocked client's registration in the queues. Dropping it dequeues the client.
 pub struct Waiter {
     waiters: Arc<Waiters>,
     table: String,
@@ -115,29 +117,30 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Waits until it has a reply, or should look at its keys itself.
+    /// Waits until the client has a reply or should recheck its keys.
     pub async fn woken(&self) {
-        self.blocked.bell.notified().await;
+        self.blocked.notify.notified().await;
     }
 
-    /// Whether a batch has served it, or is about to.
+    /// Whether a batch has claimed or served this waiter.
     pub fn is_served(&self) -> bool {
         !matches!(*self.blocked.state.lock(), State::Waiting(_))
     }
 
     /// Whether [`Waiter::leave`] returns a reply at once.
     pub fn is_answered(&self) -> bool {
-        matches!(*self.blocked.state.lock(), State::Answered(_))
+        matches!(*self.blocked.state.lock(), State::Served(_))
     }
 
-    /// Stops waiting, and returns the reply if it was served. Waits for a batch that has claimed it.
+    /// Stops waiting, and returns the reply if the waiter was served. If a batch has claimed it, first waits for that
+    /// batch's outcome.
     pub async fn leave(&self) -> Option<Replies> {
         loop {
             {
                 let mut state = self.blocked.state.lock();
                 match std::mem::replace(&mut *state, State::Gone) {
                     State::Claimed => *state = State::Claimed,
-                    State::Answered(reply) => return Some(reply),
+                    State::Served(reply) => return Some(reply),
                     State::Waiting(_) | State::Gone => return None,
                 }
             }
@@ -167,7 +170,8 @@ impl Drop for Waiter {
     }
 }
 
-/// The reply for a waiter whose command is part of a batch. Dropping it before the batch is appended lets the waiter wait on.
+/// The pending reply for a waiter whose command ran in a batch. If it is dropped before the batch is appended, the
+/// waiter keeps waiting.
 pub struct Claim {
     waiters: Arc<Waiters>,
     blocked: Arc<Blocked>,
@@ -178,23 +182,23 @@ pub struct Claim {
 enum Outcome {
     NotApplied,
     Unknown,
-    Answered,
+    Served,
 }
 
 impl Claim {
-    /// The batch is committed.
+    /// Delivers the reply. Call this after the batch has committed.
     pub fn deliver(mut self) {
-        self.outcome = Outcome::Answered;
+        self.outcome = Outcome::Served;
     }
 
-    /// The batch may or may not be committed.
+    /// Delivers an error instead, because the batch's outcome is unknown.
     pub fn fail(mut self, error: &str) {
         self.reply.truncate(0);
         self.reply.error(error);
-        self.outcome = Outcome::Answered;
+        self.outcome = Outcome::Served;
     }
 
-    /// The batch had no effect.
+    /// Returns the waiter to its queue, because the batch had no effect.
     pub fn release(mut self) {
         self.outcome = Outcome::NotApplied;
     }
@@ -206,14 +210,14 @@ impl Drop for Claim {
         if matches!(*state, State::Claimed) {
             *state = match self.outcome {
                 Outcome::NotApplied => State::Waiting(self.waiters.tick()),
-                Outcome::Answered => State::Answered(std::mem::take(&mut self.reply)),
+                Outcome::Served => State::Served(std::mem::take(&mut self.reply)),
                 Outcome::Unknown => {
                     let mut reply = Replies::default();
                     reply.error(WRITER_GONE);
-                    State::Answered(reply)
+                    State::Served(reply)
                 }
             };
         }
-        self.blocked.bell.notify_one();
+        self.blocked.notify.notify_one();
     }
 }

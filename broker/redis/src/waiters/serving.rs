@@ -8,7 +8,7 @@ use tables::BatchPause;
 
 use super::{Blocked, Claim, Outcome, State, Waiter, Waiters};
 use crate::batch_rows::BatchRows;
-use crate::blocking::{is_nothing, narrowed};
+use crate::blocking::{is_nothing, with_single_key};
 use crate::collection::{Kind, kind_of};
 use crate::commands::Handler;
 use crate::reply::{MAX_BYTES, Replies};
@@ -18,56 +18,56 @@ const STREAM_GONE: &str = "UNBLOCKED the stream key no longer exists";
 const GROUP_GONE: &str = "NOGROUP the consumer group this client was blocked on no longer exists";
 const TOO_LARGE: &str = "ERR command too large for one batch; request fewer elements";
 
-/// What one attempt of a batch does for blocked clients.
+/// Serves blocked clients during one attempt of a batch.
 pub struct Serving {
     waiters: Arc<Waiters>,
-    /// The time of [`Waiters`] before the batch has looked at any queue.
+    /// The logical time of [`Waiters`] when the batch started.
     started: u64,
-    /// The heads and the arrival of the waiter that runs the batch.
-    own: Option<(Vec<Bytes>, u64)>,
-    /// How many of the heads that the batch has written are dealt with.
-    seen: usize,
-    /// The batch could not serve all; the others have to look at their keys themselves.
+    /// If a waiter runs this batch itself: its awaited head keys and its arrival time.
+    own_waiter: Option<(Vec<Bytes>, u64)>,
+    /// How many of the head keys written by the batch have been processed.
+    processed_heads: usize,
+    /// The batch could not serve every waiter, so the rest must recheck their keys.
     is_incomplete: bool,
     claims: Vec<Claim>,
     reply_bytes: usize,
 }
 
 impl Serving {
-    /// For a batch that is about to start.
+    /// Call this before the batch starts.
     pub fn new(waiters: &Arc<Waiters>) -> Self {
         Serving {
             waiters: waiters.clone(),
             started: waiters.clock.load(SeqCst),
-            own: None,
-            seen: 0,
+            own_waiter: None,
+            processed_heads: 0,
             is_incomplete: false,
             claims: Vec::new(),
             reply_bytes: 0,
         }
     }
 
-    /// For a batch in which a waiter looks at its keys. Those who wait longer for an element are served first.
+    /// Creates the state for a batch in which `waiter` rechecks its keys. Earlier waiters are still served first.
     pub fn for_waiter(waiter: &Waiter) -> Self {
         Serving {
-            own: Some((waiter.heads.clone(), waiter.arrival)),
+            own_waiter: Some((waiter.heads.clone(), waiter.arrival)),
             ..Serving::new(&waiter.waiters)
         }
     }
 
-    /// Serves those who wait for what the batch has written since the last call, and returns whether the batch may take more commands.
-    /// Fails if a waiter's own batch can do nothing.
+    /// Serves the waiters on keys that the batch has written since the last call. Returns whether the batch can take
+    /// more commands. Fails if a waiter's own batch pauses before serving anyone.
     pub fn serve(&mut self, rows: &mut BatchRows<'_>, table: &str) -> Result<bool, BatchPause> {
-        let own = self.own.take();
+        let own = self.own_waiter.take();
         let (heads, arrival) = own.as_ref().map_or((&[][..], None), |(heads, it)| (heads, Some(*it)));
         let mut served = heads
             .iter()
             .try_for_each(|head| self.serve_key(rows, table, head, arrival));
-        // `BLMOVE` fills further keys.
+        // A served `BLMOVE` can write further keys.
         while served.is_ok()
-            && let Some(head) = rows.effects.heads.get(self.seen).cloned()
+            && let Some(head) = rows.effects.heads.get(self.processed_heads).cloned()
         {
-            self.seen += 1;
+            self.processed_heads += 1;
             served = self.serve_key(rows, table, &head, None);
         }
         match served {
@@ -89,7 +89,7 @@ impl Serving {
             return Ok(());
         }
         let kind = kind_at(rows, head)?;
-        // Any write can concern every reader of a stream. A waiter's own batch leaves the other readers out.
+        // A write can affect every reader of a stream. A waiter's own batch serves only that waiter.
         let mut after = own.map_or(0, |own| own - 1);
         while let Some((arrival, blocked, index)) = self.waiters.next(table, head, Kind::Stream, after)
             && own.is_none_or(|own| own == arrival)
@@ -111,7 +111,7 @@ impl Serving {
         Ok(())
     }
 
-    /// Returns whether the waiter has got a reply.
+    /// Runs one waiter's command, and returns whether it produced a reply.
     fn serve_one(
         &mut self,
         rows: &mut BatchRows<'_>,
@@ -148,7 +148,7 @@ impl Serving {
         std::mem::take(&mut self.claims)
     }
 
-    /// The batch has written these heads. Wakes those who wait for them and may have been missed.
+    /// Wakes the waiters on `heads` that this batch may have missed.
     pub fn wake_missed(&self, table: &str, heads: &[Bytes]) {
         if heads.is_empty() || !self.is_incomplete && self.waiters.clock.load(SeqCst) == self.started {
             return;
@@ -159,7 +159,7 @@ impl Serving {
             for (blocked, _) in queue.values() {
                 if matches!(*blocked.state.lock(), State::Waiting(since) if self.is_incomplete || since > self.started)
                 {
-                    blocked.bell.notify_one();
+                    blocked.notify.notify_one();
                 }
             }
         }
@@ -177,7 +177,7 @@ fn kind_at(rows: &mut BatchRows<'_>, head: &Bytes) -> Result<Option<Kind>, Batch
     }
 }
 
-/// Runs a waiter's command on one of its keys. `None`: it has to wait on.
+/// Runs a waiter's command on one of its keys. Returns `None` if the waiter must keep waiting.
 fn attempt(
     rows: &mut BatchRows<'_>,
     blocked: &Blocked,
@@ -188,9 +188,13 @@ fn attempt(
         unreachable!("blocking commands work on rows")
     };
     let mut reply = Replies::default();
-    reply.is_3 = blocked.is_3;
+    reply.is_3 = blocked.is_resp3;
     let done = match has_type {
-        true => rows.attempt(handler, &narrowed(blocked.command, &blocked.words, index), &mut reply),
+        true => rows.attempt(
+            handler,
+            &with_single_key(blocked.command, &blocked.args, index),
+            &mut reply,
+        ),
         false => Err(STREAM_GONE.into()),
     };
     match done {

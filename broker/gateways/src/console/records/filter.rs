@@ -1,4 +1,4 @@
-//! Selects the records of a page, and what it shows of each.
+//! Filters records and renders the matches.
 
 use std::borrow::Cow;
 
@@ -8,23 +8,22 @@ use serde::Serialize;
 use storage::record_batch::Record;
 use tables::Layout;
 
-use crate::console::decode::{Decoded, MAX_SHOWN, Rendered, decode, show};
+use crate::console::decode::{Decoded, MAX_DISPLAY_BYTES, Rendered, decode, render};
 use crate::console::error::ConsoleError;
 use crate::console::params::Params;
 use crate::console::request::ConsoleRequest;
 
-/// Bytes of text that a list has of a key or a value.
-const PREVIEW: usize = 1 << 10;
-/// Headers that are shown of a record.
+/// Maximum bytes of a key or value shown in a list.
+const PREVIEW_BYTES: usize = 1 << 10;
+/// Maximum headers shown per record.
 const MAX_HEADERS: usize = 200;
-/// Bytes of text that are shown of a header's name, and of its value.
-const OF_HEADER: usize = 8 << 10;
-/// Bytes of what is searched for.
+/// Maximum bytes shown of a header's name or value.
+const MAX_HEADER_BYTES: usize = 8 << 10;
 const MAX_SEARCH_BYTES: usize = 1 << 10;
-/// What a record counts for beside its bytes.
-const OVERHEAD: usize = 32;
+/// Bytes charged per record in addition to its payload.
+const RECORD_OVERHEAD: usize = 32;
 
-/// A record, as a page gets it. It shares no memory with its batch.
+/// A record as sent to the browser. It holds no reference to its batch.
 #[derive(Debug, Serialize)]
 pub(super) struct MatchedRecord {
     partition: i32,
@@ -33,12 +32,12 @@ pub(super) struct MatchedRecord {
     key: Option<Rendered>,
     value: Option<Rendered>,
     header_count: usize,
-    /// A list has none.
+    /// Empty in list previews.
     headers: Vec<(Rendered, Option<Rendered>)>,
     skipped: Option<Skipped>,
 }
 
-/// Why a record of a table is not a row.
+/// Why the table skipped a record instead of applying it as a row.
 #[derive(Debug, Serialize)]
 struct Skipped {
     reason: &'static str,
@@ -46,18 +45,17 @@ struct Skipped {
     fix: String,
 }
 
-/// Lets records through.
 pub(super) struct RecordFilter {
-    sought: Option<Regex>,
-    is_whole: bool,
+    search: Option<Regex>,
+    show_full: bool,
     /// Set if the topic is a table.
     layout: Option<Layout>,
     only_skipped: bool,
 }
 
 impl RecordFilter {
-    /// For previews of the records that have a text, in any case; without one, of all.
-    pub(super) fn for_list(sought: Option<&str>) -> Result<Self, ConsoleError> {
+    /// Renders previews. If `search` is set, selects only records that contain it, ignoring case.
+    pub(super) fn for_list(search: Option<&str>) -> Result<Self, ConsoleError> {
         let read = |text: &str| {
             let build = || {
                 RegexBuilder::new(&regex::escape(text))
@@ -71,17 +69,17 @@ impl RecordFilter {
             })
         };
         Ok(RecordFilter {
-            sought: sought.map(read).transpose()?,
-            is_whole: false,
-            ..RecordFilter::for_one()
+            search: search.map(read).transpose()?,
+            show_full: false,
+            ..RecordFilter::for_detail()
         })
     }
 
-    /// For all that can be shown of a record.
-    pub(super) fn for_one() -> Self {
+    /// Renders a record in full, up to the display limits.
+    pub(super) fn for_detail() -> Self {
         RecordFilter {
-            sought: None,
-            is_whole: true,
+            search: None,
+            show_full: true,
             layout: None,
             only_skipped: false,
         }
@@ -109,13 +107,14 @@ impl RecordFilter {
         Some(Skipped { reason, cause, fix })
     }
 
-    /// Whether it may let few records through.
+    /// Whether the filter can reject records.
     pub(super) fn is_search(&self) -> bool {
-        self.sought.is_some() || self.only_skipped
+        self.search.is_some() || self.only_skipped
     }
 
-    /// A search looks at key and value as they are shown, and at all bytes as they are: words within binary values are found, too.
-    pub(super) async fn sift(
+    /// Renders `record` if it matches. A search covers both the decoded text and the raw bytes, so it also finds words
+    /// in binary values.
+    pub(super) async fn apply(
         &self,
         request: &ConsoleRequest,
         partition: i32,
@@ -128,31 +127,31 @@ impl RecordFilter {
             decoded(request, &record.key).await,
             decoded(request, &record.value).await,
         );
-        if let Some(sought) = &self.sought {
-            // Text that is borrowed is among the bytes.
+        if let Some(search) = &self.search {
+            // Borrowed text equals the raw bytes, which are searched anyway.
             let texts = key.iter().chain(&value).map(|(it, _)| &it.text);
             let texts = texts.filter(|it| matches!(it, Cow::Owned(_))).map(|it| it.as_bytes());
-            if !texts.chain(parts(record)).any(|it| sought.is_match(it)) {
+            if !texts.chain(raw_fields(record)).any(|it| search.is_match(it)) {
                 return None;
             }
         }
-        let (most, most_headers) = if self.is_whole {
-            (MAX_SHOWN, MAX_HEADERS)
+        let (max_len, max_headers) = if self.show_full {
+            (MAX_DISPLAY_BYTES, MAX_HEADERS)
         } else {
-            (PREVIEW, 0)
+            (PREVIEW_BYTES, 0)
         };
         let mut headers = Vec::new();
-        for header in record.headers.iter().take(most_headers) {
+        for header in record.headers.iter().take(max_headers) {
             let value = decoded(request, &header.value).await;
-            let value = value.map(|(it, bytes)| it.shown(bytes, OF_HEADER));
-            headers.push((show(request, &header.key, OF_HEADER).await, value));
+            let value = value.map(|(it, bytes)| it.render(bytes, MAX_HEADER_BYTES));
+            headers.push((render(request, &header.key, MAX_HEADER_BYTES).await, value));
         }
         Some(MatchedRecord {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: key.map(|(it, bytes)| it.shown(bytes, most)),
-            value: value.map(|(it, bytes)| it.shown(bytes, most)),
+            key: key.map(|(it, bytes)| it.render(bytes, max_len)),
+            value: value.map(|(it, bytes)| it.render(bytes, max_len)),
             header_count: record.headers.len(),
             headers,
             skipped: self.skipped(partition, record),
@@ -160,13 +159,13 @@ impl RecordFilter {
     }
 }
 
-/// What is not null, decoded, and of how many bytes.
+/// Decodes a nullable field, and also returns its size in bytes.
 async fn decoded<'a>(request: &ConsoleRequest, bytes: &'a Option<Bytes>) -> Option<(Decoded<'a>, usize)> {
     let bytes = bytes.as_ref()?;
     Some((decode(request, bytes).await, bytes.len()))
 }
 
-fn parts(record: &Record) -> impl Iterator<Item = &[u8]> {
+fn raw_fields(record: &Record) -> impl Iterator<Item = &[u8]> {
     let of_headers = record
         .headers
         .iter()
@@ -175,7 +174,7 @@ fn parts(record: &Record) -> impl Iterator<Item = &[u8]> {
     all.map(|it| &it[..])
 }
 
-/// What a record counts for in a budget and a quota.
+/// The bytes that a record is charged against the read budget and the quota.
 pub(super) fn size(record: &Record) -> usize {
-    OVERHEAD + parts(record).map(<[u8]>::len).sum::<usize>()
+    RECORD_OVERHEAD + raw_fields(record).map(<[u8]>::len).sum::<usize>()
 }

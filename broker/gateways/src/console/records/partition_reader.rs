@@ -10,53 +10,53 @@ use std::time::{Duration, Instant};
 use client::admin::TopicPartition;
 use client::consume::{Consumer, FetchOptions, Position};
 
-use super::PAGE;
+use super::RECORDS_PER_PAGE;
 use super::filter::{MatchedRecord, RecordFilter, size};
 use crate::console::error::ConsoleError;
 use crate::console::request::ConsoleRequest;
 
-/// Offsets of the first window.
+/// Size of the first window, in offsets.
 const FIRST_WINDOW: i64 = 8;
-/// And of a search's: each window costs a whole batch.
-const SEARCHED: i64 = 64;
-/// After a window of fewer bytes the next is so many times as large, unless it took a good part of the time.
-const GROWTH: (usize, i64) = (1 << 20, 4);
-const SLOW: Duration = Duration::from_millis(50);
-/// Bytes that are fetched for each offset of a window, within these bounds; a batch comes whole in any case.
-const FETCHED: (i64, Range<i64>) = (512, 16 << 10..1 << 20);
+/// Minimum window for a search, because each window fetches at least a whole batch.
+const MIN_SEARCH_WINDOW: i64 = 64;
+/// `(bytes, factor)`: the window grows by `factor` after reading fewer than `bytes` within [`SLOW_WINDOW`].
+const WINDOW_GROWTH: (usize, i64) = (1 << 20, 4);
+const SLOW_WINDOW: Duration = Duration::from_millis(50);
+/// Fetch bytes per offset in the window, and bounds for the total. A batch is always returned whole.
+const FETCH_SIZE: (i64, Range<i64>) = (512, 16 << 10..1 << 20);
 
-/// What one request may still read.
+/// The remaining read time and bytes of one request.
 pub(super) struct Budget {
-    until: Instant,
+    deadline: Instant,
     bytes: usize,
-    /// Some window was read to its end. The first always is, so that each request gets further.
+    /// At least one window was read completely. The budget only applies after that, so that every request makes
+    /// progress.
     has_advanced: bool,
 }
 
 impl Budget {
-    pub(super) fn new(until: Instant, bytes: usize) -> Self {
+    pub(super) fn new(deadline: Instant, bytes: usize) -> Self {
         Budget {
-            until,
+            deadline,
             bytes,
             has_advanced: false,
         }
     }
 
     pub(super) fn is_spent(&self) -> bool {
-        self.has_advanced && (self.bytes == 0 || Instant::now() >= self.until)
+        self.has_advanced && (self.bytes == 0 || Instant::now() >= self.deadline)
     }
 }
 
-/// A partition that is being read.
 pub(super) struct PartitionReader {
     partition: TopicPartition,
     is_forward: bool,
     unread: Range<i64>,
     window: i64,
-    /// What is read and not taken, the next first.
-    found: VecDeque<MatchedRecord>,
-    /// The time of the record that was read last, in the direction of the reading.
-    reached: Option<i64>,
+    /// Buffered matches, in read order.
+    matches: VecDeque<MatchedRecord>,
+    /// Timestamp of the furthest record read, in the read direction.
+    last_timestamp: Option<i64>,
 }
 
 impl PartitionReader {
@@ -66,32 +66,32 @@ impl PartitionReader {
             is_forward,
             unread,
             window: FIRST_WINDOW,
-            found: VecDeque::new(),
-            reached: None,
+            matches: VecDeque::new(),
+            last_timestamp: None,
         }
     }
 
-    pub(super) fn has_found(&self) -> bool {
-        !self.found.is_empty()
+    pub(super) fn has_matches(&self) -> bool {
+        !self.matches.is_empty()
     }
 
-    pub(super) fn wants_more(&self) -> bool {
+    pub(super) fn has_unread(&self) -> bool {
         !self.unread.is_empty()
     }
 
-    pub(super) fn take(&mut self) -> Option<MatchedRecord> {
-        self.found.pop_front()
+    pub(super) fn pop_match(&mut self) -> Option<MatchedRecord> {
+        self.matches.pop_front()
     }
 
-    /// The least is next. One of which nothing is known comes before all.
-    pub(super) fn turn(&self) -> Option<i64> {
-        let time = self.found.front().map(|it| it.timestamp).or(self.reached)?;
+    /// The merge takes from the reader with the smallest key. A reader that has read nothing sorts first.
+    pub(super) fn merge_key(&self) -> Option<i64> {
+        let time = self.matches.front().map(|it| it.timestamp).or(self.last_timestamp)?;
         Some(if self.is_forward { time } else { !time })
     }
 
-    /// Where the next page goes on: forward at this offset, backward below it.
+    /// Where the next page resumes: at this offset if reading forward, below it if reading backward.
     pub(super) fn position(&self) -> i64 {
-        match (self.found.front(), self.is_forward) {
+        match (self.matches.front(), self.is_forward) {
             (Some(found), true) => found.offset,
             (Some(found), false) => found.offset + 1,
             (None, true) => self.unread.start,
@@ -99,15 +99,16 @@ impl PartitionReader {
         }
     }
 
-    /// Offsets that lie behind that.
-    pub(super) fn left(&self) -> i64 {
+    /// The number of offsets left to read from [`Self::position`].
+    pub(super) fn remaining(&self) -> i64 {
         match self.is_forward {
             true => (self.unread.end - self.position()).max(0),
             false => (self.position() - self.unread.start).max(0),
         }
     }
 
-    /// Reads the next window, when all that was found is taken. Nothing changes if the budget ends before it does.
+    /// Reads the next window; the match buffer must be empty. If the budget runs out mid-window, the position does not
+    /// change.
     pub(super) async fn read(
         &mut self,
         request: &ConsoleRequest,
@@ -116,29 +117,29 @@ impl PartitionReader {
     ) -> Result<(), ConsoleError> {
         let Range { start, end } = self.unread;
         if filter.is_search() {
-            self.window = self.window.max(SEARCHED);
+            self.window = self.window.max(MIN_SEARCH_WINDOW);
         }
         let mut window = match self.is_forward {
             true => start..end.min(start.saturating_add(self.window)),
             false => start.max(end - self.window)..end,
         };
-        let (begun, mut consumer) = (Instant::now(), self.consumer(request, &window));
+        let (started, mut consumer) = (Instant::now(), self.consumer(request, &window));
         let (mut found, mut times, mut bytes) = (VecDeque::<MatchedRecord>::new(), None, 0);
-        // The visitor may read this topic, so they may hear what is wrong with it.
+        // The caller may read this topic, so the full error is safe to show.
         let failed = |problem: client::ClientError| ConsoleError::unavailable(problem.to_string());
         while let Some(chunk) = consumer.next().await.map_err(failed)? {
             let read: usize = chunk.decoded.records.iter().map(|(record, _)| size(record)).sum();
-            request.has_read(read);
+            request.charge_read(read);
             bytes += read;
             for (record, _) in &chunk.decoded.records {
                 times.get_or_insert((record.timestamp, 0)).1 = record.timestamp;
-                // No page takes more: the rest of the window is left for later.
-                if self.is_forward && found.len() == PAGE {
+                // The page is full, so the rest of the window stays unread.
+                if self.is_forward && found.len() == RECORDS_PER_PAGE {
                     window.end = window.end.min(record.offset);
                     break;
                 }
-                found.extend(filter.sift(request, self.partition.1, record).await);
-                if found.len() > PAGE
+                found.extend(filter.apply(request, self.partition.1, record).await);
+                if found.len() > RECORDS_PER_PAGE
                     && let Some(oldest) = found.pop_front()
                 {
                     window.start = oldest.offset + 1;
@@ -150,12 +151,12 @@ impl PartitionReader {
             }
         }
         budget.has_advanced = true;
-        if bytes < GROWTH.0 && begun.elapsed() < SLOW {
-            self.window = self.window.saturating_mul(GROWTH.1);
+        if bytes < WINDOW_GROWTH.0 && started.elapsed() < SLOW_WINDOW {
+            self.window = self.window.saturating_mul(WINDOW_GROWTH.1);
         }
         let edge = times.map(|(first, last)| if self.is_forward { last } else { first });
-        self.reached = edge.or(self.reached);
-        (self.unread, self.found) = match self.is_forward {
+        self.last_timestamp = edge.or(self.last_timestamp);
+        (self.unread, self.matches) = match self.is_forward {
             true => (window.end..end, found),
             false => (start..window.start, found.into_iter().rev().collect()),
         };
@@ -163,7 +164,7 @@ impl PartitionReader {
     }
 
     fn consumer(&self, request: &ConsoleRequest, window: &Range<i64>) -> Consumer {
-        let (each, bounds) = FETCHED;
+        let (each, bounds) = FETCH_SIZE;
         let bytes = (window.end - window.start).saturating_mul(each);
         let bytes = bytes.clamp(bounds.start, bounds.end) as i32;
         let options = FetchOptions {

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::watch::OpenWatch;
-use super::{Answer, until_silent};
-use crate::service::{Outcome, Result, panicked, unexpected_reply};
+use super::{PartResult, wait_for_node_failure};
+use crate::service::{Outcome, Result, panic_error, unexpected_reply};
 
 pub(in crate::service) struct Merged {
     parts: Parts,
@@ -26,7 +26,7 @@ pub(in crate::service) struct Merged {
 
 enum Kind {
     Rows {
-        left: usize,
+        remaining: usize,
     },
     Watch {
         first: Option<Chunk>,
@@ -39,26 +39,26 @@ enum Kind {
 struct Parts {
     sets: Vec<PartitionSet>,
     chunks: mpsc::Receiver<(usize, Result<Option<Chunk>>)>,
-    /// Those that have not ended.
+    /// The number of part streams still open.
     open: usize,
     _tasks: JoinSet<()>,
 }
 
 impl Parts {
-    fn start(own: &Arc<Node>, answers: Vec<Answer>) -> Result<Self> {
+    fn start(local: &Arc<Node>, results: Vec<PartResult>) -> Result<Self> {
         let ((sender, chunks), mut tasks, mut sets) = (mpsc::channel(1), JoinSet::new(), Vec::new());
-        for (index, Answer { node, set, outcome }) in answers.into_iter().enumerate() {
+        for (index, PartResult { node, set, outcome }) in results.into_iter().enumerate() {
             let Outcome::Stream(mut stream) = outcome else {
                 return Err(unexpected_reply());
             };
-            let (own, sender) = (own.clone(), sender.clone());
+            let (local, sender) = (local.clone(), sender.clone());
             sets.push(set);
             tasks.spawn(async move {
                 loop {
                     let chunk = tokio::select! {
                         biased;
                         chunk = stream.next(identity) => chunk,
-                        reason = until_silent(&own, node) => Err(ApiError::unavailable(reason)),
+                        reason = wait_for_node_failure(&local, node) => Err(ApiError::unavailable(reason)),
                     };
                     let is_last = !matches!(chunk, Ok(Some(_)));
                     if sender.send((index, chunk)).await.is_err() || is_last {
@@ -77,18 +77,18 @@ impl Parts {
 }
 
 impl Merged {
-    pub(super) fn rows(own: &Arc<Node>, answers: Vec<Answer>, limit: usize) -> Result<Self> {
+    pub(super) fn rows(local: &Arc<Node>, results: Vec<PartResult>, limit: usize) -> Result<Self> {
         Ok(Merged {
-            parts: Parts::start(own, answers)?,
-            kind: Kind::Rows { left: limit },
+            parts: Parts::start(local, results)?,
+            kind: Kind::Rows { remaining: limit },
             has_ended: limit == 0,
         })
     }
 
     pub(super) fn watch(
-        own: &Arc<Node>,
+        local: &Arc<Node>,
         OpenWatch {
-            answers,
+            results,
             position,
             received,
         }: OpenWatch,
@@ -100,7 +100,7 @@ impl Merged {
             received,
         };
         Ok(Merged {
-            parts: Parts::start(own, answers)?,
+            parts: Parts::start(local, results)?,
             kind,
             has_ended: false,
         })
@@ -110,7 +110,7 @@ impl Merged {
         matches!(self.kind, Kind::Watch { .. })
     }
 
-    /// `None` at the end.
+    /// The next merged chunk, or `None` at the end.
     pub(in crate::service) async fn next(&mut self) -> Result<Option<Chunk>> {
         while !self.has_ended {
             let received = match &mut self.kind {
@@ -122,7 +122,7 @@ impl Merged {
             };
             let (index, chunk) = match received {
                 Some((index, chunk)) => (index, Ok(Some(chunk))),
-                None => self.parts.chunks.recv().await.ok_or_else(panicked)?,
+                None => self.parts.chunks.recv().await.ok_or_else(panic_error)?,
             };
             match chunk {
                 Ok(Some(chunk)) => {
@@ -146,16 +146,16 @@ impl Merged {
         Ok(None)
     }
 
-    /// What the client gets of a part's chunk.
+    /// Converts a part's chunk into items for the client, applying the row limit or merging the watch position.
     fn deliver(&mut self, index: usize, chunk: Chunk) -> Result<Vec<Item>> {
         let mut items = Vec::with_capacity(chunk.0.len());
         for mut item in chunk.0 {
             match (&mut item, &mut self.kind) {
                 _ if self.has_ended => break,
                 (Item::Error(_), _) => self.has_ended = true,
-                (Item::Row(..), Kind::Rows { left }) => {
-                    *left -= 1;
-                    self.has_ended = *left == 0;
+                (Item::Row(..), Kind::Rows { remaining }) => {
+                    *remaining -= 1;
+                    self.has_ended = *remaining == 0;
                 }
                 // All parts have to restart. The last cursor is too old, so they do when the client resumes.
                 (Item::Event(event), _) if event.change == Some(Change::Restart) => {
@@ -211,7 +211,7 @@ mod tests {
         };
         let mut merged = Merged {
             parts,
-            kind: Kind::Rows { left: usize::MAX },
+            kind: Kind::Rows { remaining: usize::MAX },
             has_ended: false,
         };
         assert!(matches!(merged.next().await.unwrap().unwrap().0[..], [Item::Row(..)]));

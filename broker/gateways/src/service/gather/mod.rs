@@ -1,4 +1,4 @@
-//! Queries and watches of a table whose partitions no single node has.
+//! Scatter-gather for queries and watches, used if no single node has all partitions of the table.
 //!
 //! This node divides the partitions among their replicas, sends each node the request with a [`part`] header, and merges the results
 //! ([`query`], [`merged`]). Each replica does its own read barrier, so consistency is the same as on one node.
@@ -19,25 +19,25 @@ use table_api::{ApiError, Operation, Output, Request, Table};
 use tables::{PartitionSet, Preference, Topic};
 
 use super::forward::{ForwardError, Forwarder, HttpForm};
-use super::{Outcome, RequestContext, Result, Retry, Served, TableService};
+use super::{CallOutput, Outcome, RequestContext, Result, Retry, TableService};
 pub(super) use merged::Merged;
 pub(super) use part::{Part, PartOptions, Step};
 
 /// How often to check whether a node that serves a part still sends heartbeats.
 const LIVENESS_POLL: Duration = Duration::from_millis(200);
 
-/// One request that is being gathered.
+/// The state of one scatter-gather request.
 pub(super) struct Gather<'a> {
     service: &'a TableService,
     forwarder: &'a Forwarder,
     context: RequestContext<'a>,
     table: Table,
-    /// For the table's definition. It waits for no partition.
+    /// Used only for the table's definition, so it never waits for a partition.
     topic: Topic,
 }
 
 /// A node's result for some partitions.
-struct Answer {
+struct PartResult {
     node: i32,
     set: PartitionSet,
     outcome: Outcome,
@@ -63,11 +63,11 @@ impl TableService {
         context: RequestContext<'_>,
         table: &Table,
         operation: &Operation,
-    ) -> Result<Served> {
-        let (topic, given) = self.open(table, operation)?;
+    ) -> Result<CallOutput> {
+        let (topic, declared) = self.open(table, operation)?;
         let topic = topic.for_keys([]);
-        // This also adds the request's indexes, so the parts need not.
-        if !self.in_time(topic.exists()).await? {
+        // This also creates the request's declared indexes, so the sub-requests omit them.
+        if !self.with_timeout(topic.exists()).await? {
             return Err(ApiError::no_table(&table.name));
         }
         let gather = Gather {
@@ -85,14 +85,16 @@ impl TableService {
         };
         let outcome = match operation {
             Operation::Search(search) => gather.search(search).await?,
-            Operation::Watch(watch) => return Ok((self.in_time(gather.watch(watch)).await?, None)),
-            Operation::Group(group, place) => {
-                let position = self.groups.position(&gather.topic, Some(&gather), group, place.clone());
-                Outcome::Reply(self.in_time(position).await?)
+            Operation::Watch(watch) => return Ok((self.with_timeout(gather.watch(watch)).await?, None)),
+            Operation::Group(group, cursor) => {
+                let position = self
+                    .groups
+                    .position(&gather.topic, Some(&gather), group, cursor.clone());
+                Outcome::Reply(self.with_timeout(position).await?)
             }
             _ => unreachable!("see `must_gather`"),
         };
-        Ok((outcome, given))
+        Ok((outcome, declared))
     }
 }
 
@@ -101,49 +103,50 @@ impl Gather<'_> {
         &self.service.authorizer.node
     }
 
-    fn nearest(&self) -> Preference {
+    fn prefer_local(&self) -> Preference {
         Preference::Node(self.node().meta().node_id)
     }
 
-    /// Runs an operation on every partition, or on that of `key`. The answers are sorted by their first partitions.
-    async fn ask_all(
+    /// Runs an operation on every partition, or only on `key`'s partition. The results are sorted by their first
+    /// partition.
+    async fn scatter(
         &self,
         operation: Operation,
         options: &PartOptions,
         preference: Preference,
         key: Option<&[u8]>,
-    ) -> Result<Vec<Answer>> {
+    ) -> Result<Vec<PartResult>> {
         let (tables, name) = (&self.service.tables, &self.table.name);
         let mut cover = tables
             .cover(name, key, preference)
             .ok_or_else(|| ApiError::no_table(name))?;
         let (request, form) = (Request::Table(self.table.clone(), operation), HttpForm::default());
-        let (mut answers, mut retry, mut refusal) = (Vec::new(), Retry::start(), None);
+        let (mut results, mut retry, mut failure) = (Vec::new(), Retry::start(), None);
         loop {
             let shares = match tables.assign(&mut cover) {
                 Ok(shares) => shares,
-                Err(_) if refusal.is_none() && retry.again(true).await => continue,
-                Err(reason) => return Err(refusal.unwrap_or_else(|| ApiError::unavailable(reason))),
+                Err(_) if failure.is_none() && retry.back_off(true).await => continue,
+                Err(reason) => return Err(failure.unwrap_or_else(|| ApiError::unavailable(reason))),
             };
-            let mut asked = Vec::new();
+            let mut requests = Vec::new();
             for (node, set) in &shares {
                 let part = Part {
                     set: set.clone(),
                     options: options.clone(),
                 };
-                asked.push(self.ask(*node, part, &request, &form, retry.time_left()));
+                requests.push(self.run_part(*node, part, &request, &form, retry.time_left()));
             }
             let mut problem = String::new();
-            for (result, (node, set)) in join_all(asked).await.into_iter().zip(shares) {
+            for (result, (node, set)) in join_all(requests).await.into_iter().zip(shares) {
                 match result {
                     Ok(Ok(outcome)) => {
                         cover.succeeded(&set);
-                        answers.push(Answer { node, set, outcome });
+                        results.push(PartResult { node, set, outcome });
                     }
                     Ok(Err(error)) if error.field("error") == "unavailable" => {
                         cover.failed(node, &set, error.is_misdirected());
                         problem = error.reason().to_owned();
-                        refusal = refusal.or((!error.is_misdirected()).then_some(error));
+                        failure = failure.or((!error.is_misdirected()).then_some(error));
                     }
                     Ok(Err(error)) => return Err(error),
                     Err(error) => {
@@ -153,17 +156,17 @@ impl Gather<'_> {
                 }
             }
             if cover.is_complete() {
-                answers.sort_by_key(|answer| answer.set.partitions()[0]);
-                return Ok(answers);
+                results.sort_by_key(|result| result.set.partitions()[0]);
+                return Ok(results);
             }
-            if !retry.again(false).await {
+            if !retry.back_off(false).await {
                 return Err(ApiError::unavailable(problem));
             }
         }
     }
 
-    /// The inner result is that of the node.
-    async fn ask(
+    /// Runs one part on `node`. The outer error is a transport failure; the inner result is the node's response.
+    async fn run_part(
         &self,
         node: i32,
         part: Part,
@@ -186,16 +189,16 @@ impl Gather<'_> {
         tokio::select! {
             biased;
             result = self.service.forward(self.forwarder, node, context, request, encoded, timeout) => result,
-            reason = until_silent(self.node(), node) => Err(ForwardError { was_sent: true, reason }),
+            reason = wait_for_node_failure(self.node(), node) => Err(ForwardError { was_sent: true, reason }),
         }
     }
 }
 
 /// Waits until another node's heartbeats stop. A frozen node keeps its connections open.
-async fn until_silent(own: &Node, node: i32) -> String {
+async fn wait_for_node_failure(local: &Node, node: i32) -> String {
     loop {
         tokio::time::sleep(LIVENESS_POLL).await;
-        if node != own.meta().node_id && !own.is_known_to_run(node) {
+        if node != local.meta().node_id && !local.is_known_to_run(node) {
             return format!("node {node} has stopped responding");
         }
     }

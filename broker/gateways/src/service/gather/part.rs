@@ -18,16 +18,16 @@ pub(in crate::service) struct Part {
     pub(super) options: PartOptions,
 }
 
-/// What all parts must agree on. The names are the wire format.
+/// Options shared by all parts of a request. The field names are part of the wire format.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::service) struct PartOptions {
     pub(in crate::service) step: Step,
-    /// The rows of the whole table, if the query depends on that.
+    /// The row count of the whole table, if the query depends on it.
     pub(super) table_rows: Option<u64>,
-    /// For a sample.
+    /// The random seed for sampling.
     pub(in crate::service) seed: u64,
-    /// The cursor before the first row of a full-text query. It has the weights of the whole table.
+    /// The initial cursor of a full-text query. It carries the term weights of the whole table.
     pub(in crate::service) start: Option<String>,
 }
 
@@ -46,8 +46,8 @@ pub(in crate::service) enum Step {
 }
 
 impl Part {
-    /// `None` for a whole request.
-    pub(in crate::service) fn of(headers: &HeaderMap) -> Result<Option<Self>> {
+    /// Returns `None` if the request is not part of a scatter-gather.
+    pub(in crate::service) fn from_headers(headers: &HeaderMap) -> Result<Option<Self>> {
         let Some(set) = headers.get(PARTITIONS) else {
             return Ok(None);
         };
@@ -84,11 +84,11 @@ impl TableService {
         let position = match (operation, &options.step) {
             (Operation::Search(search), _) => return self.search(context, topic, search, Some(options)).await,
             (Operation::Watch(watch), _) => {
-                let source = self.in_time(stream::watch(&topic, watch, &watch.from)).await?;
+                let source = self.with_timeout(stream::watch(&topic, watch, &watch.from)).await?;
                 return Ok(stream::outcome(source, context, self.slots.clone()));
             }
             (Operation::Group(..), Step::Now) => {
-                let watch = self.in_time(topic.watch_existing(&From::Now, b"")).await?;
+                let watch = self.with_timeout(topic.watch_existing(&From::Now, b"")).await?;
                 watch.ok_or(no_table)?.place()
             }
             (Operation::Group(..), Step::At(offsets)) => {

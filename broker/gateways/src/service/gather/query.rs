@@ -8,7 +8,7 @@ use serde_json::Value;
 use table_api::{Operation, Output, Page, Reply, Search, check_has_fields};
 use tables::{Preference, merge_pages};
 
-use super::{Answer, Gather, Merged, PartOptions, Step};
+use super::{Gather, Merged, PartOptions, PartResult, Step};
 use crate::service::stream::{self, Source};
 use crate::service::{Outcome, Result, offload, unexpected_reply};
 
@@ -22,7 +22,7 @@ impl Gather<'_> {
         let _slot = match &self.service.slots {
             Some(_) => {
                 self.service
-                    .in_time(self.service.gather_slots.acquire(search.find.scan, self.context))
+                    .with_timeout(self.service.gather_slots.acquire(search.find.scan, self.context))
                     .await?
             }
             None => None,
@@ -31,9 +31,9 @@ impl Gather<'_> {
             _ if search.explain => self.explain(search).await?,
             Output::Page => self.project(search, self.page(search).await?).await?,
             Output::Count => self.count(search).await?,
-            Output::Summary => self.service.in_time(self.summary(search)).await?,
+            Output::Summary => self.service.with_timeout(self.summary(search)).await?,
             Output::Sample(rows) => {
-                let (rows, warning) = self.service.in_time(self.sample(search, rows)).await?;
+                let (rows, warning) = self.service.with_timeout(self.sample(search, rows)).await?;
                 let values = self.topic.values();
                 self.project(
                     search,
@@ -48,31 +48,31 @@ impl Gather<'_> {
             }
             Output::Stats => self.stats(search).await?,
             Output::All => {
-                let answers = self.ask_parts(search, &self.options(search).await?).await?;
-                let rows = Merged::rows(self.node(), answers, search.find.limit.unwrap_or(usize::MAX))?;
+                let results = self.scatter_search(search, &self.options(search).await?).await?;
+                let rows = Merged::rows(self.node(), results, search.find.limit.unwrap_or(usize::MAX))?;
                 return Ok(stream::outcome(Source::Merged(Box::new(rows)), self.context, None));
             }
         }))
     }
 
-    async fn ask_parts(&self, search: &Arc<Search>, options: &PartOptions) -> Result<Vec<Answer>> {
+    async fn scatter_search(&self, search: &Arc<Search>, options: &PartOptions) -> Result<Vec<PartResult>> {
         let find = &search.find;
         let preference = match search.output {
             Output::Stats => Preference::Leader,
             _ if find.scan => Preference::Even,
-            _ => self.nearest(),
+            _ => self.prefer_local(),
         };
         let key = find
             .key
             .as_deref()
             .filter(|_| !search.seen && search.output != Output::Stats);
-        self.ask_all(Operation::Search(search.clone()), options, preference, key)
+        self.scatter(Operation::Search(search.clone()), options, preference, key)
             .await
     }
 
     async fn replies(&self, search: &Arc<Search>, options: &PartOptions) -> Result<Vec<Reply>> {
-        let answers = self.ask_parts(search, options).await?;
-        answers.into_iter().map(|answer| answer.outcome.into_reply()).collect()
+        let results = self.scatter_search(search, options).await?;
+        results.into_iter().map(|result| result.outcome.into_reply()).collect()
     }
 
     /// Counts the table's rows first if the query depends on their number.
@@ -118,7 +118,7 @@ impl Gather<'_> {
         Ok(Reply::Plan(first.unwrap_or_default(), common_warning(warnings)))
     }
 
-    /// The rows are whole: the order may use fields that are not selected.
+    /// Merges one page from all parts. Rows are not projected yet, because the sort order may use unselected fields.
     async fn page(&self, search: &Arc<Search>) -> Result<Page> {
         let (mut find, mut options) = (search.find.clone(), self.options(search).await?);
         if find.is_ranked() && find.after.is_none() {
@@ -192,7 +192,7 @@ impl Gather<'_> {
         Ok(Reply::Page(page))
     }
 
-    /// Calls `take` with the rows that a `limit` or `after` selects, which only the whole table's order can tell.
+    /// Calls `take` with each row that `limit` and `after` select. This needs the merged order of the whole table.
     async fn each_selected(&self, search: &Search, mut take: impl FnMut(&KvRow) -> model::Result<()>) -> Result<()> {
         let (mut after, mut left) = (search.find.after.clone(), search.find.limit.unwrap_or(usize::MAX));
         while left > 0 {
@@ -206,7 +206,7 @@ impl Gather<'_> {
 
     async fn summary(&self, search: &Arc<Search>) -> Result<Reply> {
         let mut partials = Vec::new();
-        if is_cut(&search.find) {
+        if is_paginated(&search.find) {
             let mut groups = Groups::new(&search.summary);
             self.each_selected(search, |row| groups.add(row)).await?;
             partials.push(groups.into_partial());
@@ -230,7 +230,7 @@ impl Gather<'_> {
     async fn sample(&self, search: &Arc<Search>, rows: usize) -> Result<(Vec<KvRow>, Option<String>)> {
         let seed = RandomState::new().hash_one(());
         let (mut sample, mut warnings) = (Sample::new(rows, seed)?, Vec::new());
-        if is_cut(&search.find) {
+        if is_paginated(&search.find) {
             self.each_selected(search, |row| sample.add(row)).await?;
         } else {
             let options = PartOptions {
@@ -261,17 +261,18 @@ impl Gather<'_> {
     }
 }
 
-fn is_cut(find: &Find) -> bool {
+fn is_paginated(find: &Find) -> bool {
     find.limit.is_some() || find.after.is_some()
 }
 
-/// A warning holds for the table if every part has one. That of a part without rows is empty.
+/// Returns a warning only if every part has one. A part without rows sends an empty warning.
 fn common_warning(warnings: Vec<Option<String>>) -> Option<String> {
     let warnings: Vec<_> = warnings.into_iter().collect::<Option<_>>()?;
     warnings.into_iter().find(|warning| !warning.is_empty())
 }
 
-/// Other fields, including the state of unique indexes, stay those of the first partition's part.
+/// Adds a part's statistics to `total`. Other fields, such as the state of unique indexes, keep the values of the first
+/// partition's part.
 fn add_stats(total: &mut Value, part: &Value) {
     let add =
         |total: &mut Value, part: &Value| *total = (total.as_u64().unwrap_or(0) + part.as_u64().unwrap_or(0)).into();

@@ -7,13 +7,13 @@ use model::{Change, From, WatchEvent, WatchPlace};
 use table_api::{ApiError, Chunk, Item, Operation, Reply, Watch};
 use tables::GatheredPlace;
 
-use super::{Answer, Gather, Merged, PartOptions, Step, until_silent};
+use super::{Gather, Merged, PartOptions, PartResult, Step, wait_for_node_failure};
 use crate::service::stream::{self, Source};
 use crate::service::{Outcome, Result, unexpected_reply};
 
 /// The streams of all parts after their first event, which is a heartbeat.
 pub(super) struct OpenWatch {
-    pub(super) answers: Vec<Answer>,
+    pub(super) results: Vec<PartResult>,
     pub(super) position: GatheredPlace,
     /// Events that arrived together with the heartbeats, by part.
     pub(super) received: VecDeque<(usize, Chunk)>,
@@ -32,7 +32,7 @@ impl Gather<'_> {
         let event = |change, place| Item::Event(WatchEvent { change, place, values });
         let first = match restarts {
             false => vec![event(None, place)],
-            // The time 0 makes a watcher restart that reconnects between the two.
+            // A timestamp of 0 forces a restart if the client reconnects between these two events.
             true => vec![
                 event(
                     None,
@@ -50,18 +50,18 @@ impl Gather<'_> {
 
     async fn open_watch(&self, watch: &Watch, from: From) -> Result<OpenWatch> {
         let operation = Operation::Watch(Box::new(watch.starting(from)));
-        let mut answers = self
-            .ask_all(operation, &PartOptions::default(), self.nearest(), None)
+        let mut results = self
+            .scatter(operation, &PartOptions::default(), self.prefer_local(), None)
             .await?;
         let (mut position, mut received) = (GatheredPlace::default(), VecDeque::new());
-        for (index, Answer { node, set, outcome }) in answers.iter_mut().enumerate() {
+        for (index, PartResult { node, set, outcome }) in results.iter_mut().enumerate() {
             let Outcome::Stream(stream) = outcome else {
                 return Err(unexpected_reply());
             };
             let chunk = tokio::select! {
                 biased;
                 chunk = stream.next(identity) => chunk?,
-                reason = until_silent(self.node(), *node) => return Err(ApiError::unavailable(reason)),
+                reason = wait_for_node_failure(self.node(), *node) => return Err(ApiError::unavailable(reason)),
             };
             let mut items = chunk.unwrap_or_default().0.into_iter();
             let Some(Item::Event(WatchEvent {
@@ -76,13 +76,13 @@ impl Gather<'_> {
             received.push_back((index, Chunk(items.collect())));
         }
         Ok(OpenWatch {
-            answers,
+            results,
             position,
             received,
         })
     }
 
-    /// The cursor for a group's offsets, by partition; without offsets, that of the present.
+    /// Converts a group's per-partition offsets into a cursor. Without offsets, returns the current position.
     pub(in crate::service) async fn locate(
         &self,
         group: &str,
@@ -93,12 +93,12 @@ impl Gather<'_> {
             ..PartOptions::default()
         };
         let (operation, mut position) = (Operation::Group(group.to_owned(), None), GatheredPlace::default());
-        for answer in self.ask_all(operation, &options, self.nearest(), None).await? {
-            let Reply::Document(document) = answer.outcome.into_reply()? else {
+        for result in self.scatter(operation, &options, self.prefer_local(), None).await? {
+            let Reply::Document(document) = result.outcome.into_reply()? else {
                 return Err(unexpected_reply());
             };
             position.update(
-                &answer.set,
+                &result.set,
                 &document["position"].as_str().ok_or_else(unexpected_reply)?.parse()?,
             )?;
         }
