@@ -10,8 +10,8 @@ use serde_json::value::RawValue;
 use crate::validation_error::{Result, clipped, invalid_json, mismatch};
 use crate::{ValidationError, WorkBudget};
 
-/// What it costs to keep a member or an element.
-const PART_STEPS: u64 = 8;
+/// Budget cost of storing one object member or array element.
+const ELEMENT_STEPS: u64 = 8;
 
 /// The text of a JSON value.
 #[derive(Debug, Clone, Copy)]
@@ -20,8 +20,8 @@ pub(crate) struct JsonInput<'j>(&'j str);
 impl<'j> JsonInput<'j> {
     pub(crate) const NULL: JsonInput<'static> = JsonInput("null");
 
-    pub(crate) fn of(json: &'j [u8], budget: &mut WorkBudget) -> Result<Self> {
-        budget.spend_on(json.len())?;
+    pub(crate) fn parse(json: &'j [u8], budget: &mut WorkBudget) -> Result<Self> {
+        budget.spend_bytes(json.len())?;
         let raw = serde_json::from_slice::<&RawValue>(json);
         raw.map(|raw| JsonInput(raw.get())).map_err(invalid_json)
     }
@@ -38,11 +38,11 @@ impl<'j> JsonInput<'j> {
         self.0.starts_with('"')
     }
 
-    /// Of several members with one name the last counts.
+    /// If a name is duplicated, the last member wins.
     pub(crate) fn members(self, budget: &mut WorkBudget) -> Result<BTreeMap<String, JsonInput<'j>>> {
-        budget.spend_on(self.0.len())?;
+        budget.spend_bytes(self.0.len())?;
         let members: BTreeMap<String, &RawValue> = self.read("an object")?;
-        budget.spend(PART_STEPS * members.len() as u64)?;
+        budget.spend(ELEMENT_STEPS * members.len() as u64)?;
         Ok(members
             .into_iter()
             .map(|(name, raw)| (name, JsonInput(raw.get())))
@@ -50,9 +50,9 @@ impl<'j> JsonInput<'j> {
     }
 
     pub(crate) fn elements(self, budget: &mut WorkBudget) -> Result<Vec<JsonInput<'j>>> {
-        budget.spend_on(self.0.len())?;
+        budget.spend_bytes(self.0.len())?;
         let elements: Vec<&RawValue> = self.read("an array")?;
-        budget.spend(PART_STEPS * elements.len() as u64)?;
+        budget.spend(ELEMENT_STEPS * elements.len() as u64)?;
         Ok(elements.into_iter().map(|raw| JsonInput(raw.get())).collect())
     }
 
@@ -66,16 +66,16 @@ impl<'j> JsonInput<'j> {
 
     pub(crate) fn bytes(self) -> Result<Vec<u8>> {
         let bytes = self.text().ok().and_then(|text| BASE64_STANDARD.decode(text).ok());
-        bytes.ok_or_else(|| self.is_not("valid base64"))
+        bytes.ok_or_else(|| self.expected("valid base64"))
     }
 
-    /// Also one that is written as `7.0` or `1e3`.
-    pub(crate) fn whole<N: TryFrom<i128>>(self) -> Result<N> {
+    /// Also accepts forms such as `7.0` and `1e3`.
+    pub(crate) fn integer<N: TryFrom<i128>>(self) -> Result<N> {
         let number = self.scaled(0).and_then(|number| N::try_from(number).ok());
-        number.ok_or_else(|| self.is_not(&format!("an integer of type {}", std::any::type_name::<N>())))
+        number.ok_or_else(|| self.expected(&format!("an integer of type {}", std::any::type_name::<N>())))
     }
 
-    /// The number times ten to this power, if that is a whole one.
+    /// Returns the number multiplied by 10^`scale`, if the result is an integer.
     pub(crate) fn scaled(self, scale: usize) -> Option<i128> {
         let (digits, power) = self.0.split_once(['e', 'E']).unwrap_or((self.0, "0"));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
@@ -90,7 +90,7 @@ impl<'j> JsonInput<'j> {
         kept.parse::<i128>().ok()?.checked_mul(factor)
     }
 
-    /// Those that are not finite are text.
+    /// NaN and the infinities are given as strings.
     pub(crate) fn double(self) -> Result<f64> {
         match self.0 {
             r#""NaN""# => Ok(f64::NAN),
@@ -98,38 +98,38 @@ impl<'j> JsonInput<'j> {
             r#""-Infinity""# => Ok(f64::NEG_INFINITY),
             number => {
                 let number = number.parse().ok().filter(|number: &f64| number.is_finite());
-                number.ok_or_else(|| self.is_not("a number"))
+                number.ok_or_else(|| self.expected("a number"))
             }
         }
     }
 
     pub(crate) fn float(self) -> Result<f32> {
         let wide = self.double()?;
-        // Of the text, so that it is rounded once.
+        // Parse the text again to avoid double rounding.
         let narrow = self.0.parse().unwrap_or(wide as f32);
         match narrow.is_finite() == wide.is_finite() {
             true => Ok(narrow),
-            false => Err(self.is_not("a number in the range of a float")),
+            false => Err(self.expected("a number in the range of a float")),
         }
     }
 
-    /// A moment, in nanoseconds since 1970.
-    pub(crate) fn moment(self) -> Result<i128> {
+    /// Parses a timestamp into nanoseconds since the Unix epoch.
+    pub(crate) fn timestamp_nanos(self) -> Result<i128> {
         let at = self.text().ok().and_then(|text| text.parse::<jiff::Timestamp>().ok());
         at.map(|at| at.as_nanosecond())
-            .ok_or_else(|| self.is_not("a time such as 2030-01-31T12:00:00Z"))
+            .ok_or_else(|| self.expected("a time such as 2030-01-31T12:00:00Z"))
     }
 
-    pub(crate) fn is_not(self, wanted: &str) -> ValidationError {
+    pub(crate) fn expected(self, wanted: &str) -> ValidationError {
         mismatch(format!("{} is not {wanted}", clipped(self.0)))
     }
 
     fn read<T: Deserialize<'j>>(self, wanted: &str) -> Result<T> {
-        serde_json::from_str(self.0).map_err(|_| self.is_not(wanted))
+        serde_json::from_str(self.0).map_err(|_| self.expected(wanted))
     }
 }
 
-/// A member that would be lost.
+/// The error for a JSON member that has no field in the schema and would be lost.
 pub(crate) fn no_such_field(name: &str) -> ValidationError {
-    mismatch("the schema has no such field").inside(name)
+    mismatch("the schema has no such field").in_field(name)
 }

@@ -15,16 +15,16 @@ pub(crate) enum Tree {
     Object(Vec<(String, Tree)>),
 }
 
-/// How to write a tree.
+/// Serialization options for a [`Tree`].
 #[derive(Clone, Copy)]
 pub(crate) struct Style {
     /// Whether members are sorted by name.
-    pub(crate) sorts: bool,
+    pub(crate) sort_keys: bool,
     /// Rewrites a number that has a fraction or an exponent.
     pub(crate) fraction: fn(&str) -> String,
 }
 
-/// Parses a text into both representations. The library checks the syntax and bounds the depth.
+/// Parses `text` into a `Value` and a `Tree`. `serde_json` checks the syntax and limits the depth.
 pub(crate) fn parse(text: &str) -> Result<(Value, Tree), String> {
     let value = serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
     Ok((value, Tree::take(&mut { text })))
@@ -56,7 +56,7 @@ impl Tree {
         }
     }
 
-    pub(crate) fn written(&self, style: Style) -> String {
+    pub(crate) fn to_json(&self, style: Style) -> String {
         let mut out = String::new();
         self.write(style, &mut out);
         out
@@ -80,7 +80,7 @@ impl Tree {
             }
             Tree::Object(members) => {
                 let mut members: Vec<_> = members.iter().collect();
-                if style.sorts {
+                if style.sort_keys {
                     members.sort_by_key(|(name, _)| name);
                 }
                 out.push('{');

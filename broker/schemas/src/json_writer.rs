@@ -8,8 +8,8 @@ use base64::prelude::BASE64_STANDARD;
 use crate::ValidationError;
 use crate::validation_error::Result;
 
-/// Bytes of the JSON of one value, at most.
-const MAX_SHOWN_BYTES: usize = 64 << 20;
+/// Maximum size of one value's JSON.
+const MAX_JSON_BYTES: usize = 64 << 20;
 
 /// The JSON so far (`None` when only validating), and whether timestamps have a fixed number of digits.
 pub(crate) struct JsonWriter(Option<String>, bool);
@@ -19,17 +19,17 @@ impl JsonWriter {
         JsonWriter(Some(String::new()), false)
     }
 
-    pub(crate) fn nothing() -> Self {
+    pub(crate) fn disabled() -> Self {
         JsonWriter(None, false)
     }
 
-    /// For a table, which compares and sorts moments as text.
-    pub(crate) fn row() -> Self {
+    /// Writes timestamps with a fixed number of digits, because tables compare and sort them as strings.
+    pub(crate) fn for_row() -> Self {
         JsonWriter(Some(String::new()), true)
     }
 
-    /// A moment whose unit has so many nanoseconds.
-    pub(crate) fn time(&self, at: jiff::Timestamp, unit: i128) -> String {
+    /// Formats a timestamp. `unit` is its precision in nanoseconds.
+    pub(crate) fn format_time(&self, at: jiff::Timestamp, unit: i128) -> String {
         let digits = 9 - unit.ilog10() as usize;
         match self.1 {
             true => format!("{at:.digits$}"),
@@ -37,19 +37,19 @@ impl JsonWriter {
         }
     }
 
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Refuses to go on where few bytes have become very many.
+    /// Fails if the output exceeds the limit, since a small payload can expand into huge JSON.
     pub(crate) fn check_size(&self) -> Result<()> {
         match &self.0 {
-            Some(text) if text.len() > MAX_SHOWN_BYTES => Err(ValidationError::TooCostly),
+            Some(text) if text.len() > MAX_JSON_BYTES => Err(ValidationError::TooCostly),
             _ => Ok(()),
         }
     }
 
-    /// What is JSON as it stands.
+    /// Appends text without quoting or escaping it.
     pub(crate) fn raw(&mut self, json: impl Display) {
         if let Some(text) = &mut self.0 {
             let _ = write!(text, "{json}");
@@ -63,12 +63,12 @@ impl JsonWriter {
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
-        if self.is_wanted() {
+        if self.is_enabled() {
             self.string(&BASE64_STANDARD.encode(bytes));
         }
     }
 
-    /// JSON has no numbers but finite ones: the others are text.
+    /// Writes NaN and the infinities as strings, because JSON has only finite numbers.
     pub(crate) fn float(&mut self, number: impl Into<f64> + std::fmt::Debug + Copy) {
         match number.into() {
             wide if wide.is_finite() => self.raw(format_args!("{number:?}")),
@@ -78,7 +78,7 @@ impl JsonWriter {
         }
     }
 
-    /// Comes before each element of a list.
+    /// Call before each array element. Writes a comma if needed.
     pub(crate) fn element(&mut self) {
         if let Some(text) = &mut self.0
             && !text.ends_with(['[', '{'])
@@ -87,7 +87,7 @@ impl JsonWriter {
         }
     }
 
-    /// Comes before each member of an object.
+    /// Call before each member's value. Writes the separator and the name.
     pub(crate) fn member(&mut self, name: &str) {
         self.element();
         self.string(name);
@@ -99,13 +99,13 @@ impl JsonWriter {
     }
 }
 
-/// A string of JSON.
+/// Returns `text` as a JSON string literal.
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("any text has a form in JSON")
 }
 
-/// A moment, by its nanoseconds since 1970, if it lies in the years that have four digits.
-pub(crate) fn moment(nanoseconds: i128) -> Option<jiff::Timestamp> {
+/// Converts nanoseconds since the Unix epoch. Returns `None` if the year has more than four digits.
+pub(crate) fn timestamp_from_nanos(nanoseconds: i128) -> Option<jiff::Timestamp> {
     const BILLION: i128 = 1_000_000_000;
     let seconds = i64::try_from(nanoseconds / BILLION).ok()?;
     jiff::Timestamp::new(seconds, (nanoseconds % BILLION) as i32).ok()

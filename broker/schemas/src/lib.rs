@@ -1,9 +1,10 @@
-//! Schemas of records: Avro, JSON Schema and Protobuf, and the decisions of their registry. No input or output, no clock.
+//! Record schemas (Avro, JSON Schema and Protobuf) and the schema registry's state machine. No I/O and no clock.
 //!
-//! Invariant: whatever a schema or a value has, looking at it ends within an [`WorkBudget`] and a named depth, and nothing is fetched
-//! that a schema names. So values are read by code of this crate, which counts its steps.
+//! Invariant: processing any schema or value is bounded by a [`WorkBudget`] and a depth limit, and URLs in a schema are
+//! never fetched. This is why the crate has its own decoders, which count their steps.
 //!
-//! A [`Schema`] checks values, shows them as JSON, makes them of JSON, and says what it cannot read of another. [`registry`] has subjects, versions and ids.
+//! A [`Schema`] validates values, converts them to and from JSON, and checks compatibility with another schema.
+//! [`registry`] manages subjects, versions and ids.
 
 #![forbid(unsafe_code)]
 
@@ -24,5 +25,5 @@ pub use validation_error::ValidationError;
 pub use wire::framed;
 pub use work_budget::WorkBudget;
 
-// Released names.
+// Aliases that keep the released API compatible.
 pub use self::{ValidationError as Misfit, WorkBudget as Effort};

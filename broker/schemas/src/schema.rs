@@ -1,4 +1,4 @@
-//! A schema of any format, ready for use.
+//! A parsed schema in any of the supported formats.
 
 use std::fmt;
 
@@ -13,23 +13,20 @@ use crate::proto::Proto;
 use crate::validation_error::mismatch;
 use crate::{ValidationError, WorkBudget};
 
-/// Bytes of the text of one schema.
+/// Maximum size of a schema's text.
 pub const MAX_SCHEMA_BYTES: usize = 2 << 20;
-/// So many reasons are given why one schema cannot read another's values.
+/// Maximum number of incompatibilities that a comparison reports.
 pub(crate) const MAX_REASONS: usize = 20;
-/// Two schemas are compared with the effort for so many bytes.
-const COMPARED_AS_BYTES: usize = 64 << 10;
+/// Comparing two schemas gets the same work budget as validating this many bytes.
+const COMPARISON_BUDGET_BYTES: usize = 64 << 10;
 
 /// The language of a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Format {
-    /// Apache Avro.
     #[default]
     Avro,
-    /// JSON Schema.
     Json,
-    /// Protocol Buffers.
     Protobuf,
 }
 
@@ -46,30 +43,30 @@ impl fmt::Display for Format {
 /// A schema that another refers to.
 #[derive(Debug, Clone, Copy)]
 pub struct Source<'s> {
-    /// What the other calls it: a type's name, an address, the path of an import.
+    /// The name by which it is referenced: a type name, a URI or an import path.
     pub name: &'s str,
-    /// The schema.
     pub text: &'s str,
 }
 
-/// A text is no schema, and why.
+/// The reason why a schema is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Invalid(pub(crate) String);
 
-/// The ways to write one schema. Each pair is without and with `normalize`.
+/// The textual forms of a schema. Each pair has the form without and with `normalize`.
 pub(crate) struct Forms {
-    /// As it was sent, or close to that. Release 0.1 stored this text.
+    /// The submitted text, minimally reformatted. Release 0.1 stored this form.
     pub(crate) text: String,
     /// As Confluent's registry stores it.
     pub(crate) canonical: [String; 2],
-    /// Equal for schemas that release 0.1 took for the same. This must not change, or stored versions could swap ids.
+    /// Equal for schemas that release 0.1 considered identical. This must not change, or stored versions could swap
+    /// ids.
     pub(crate) same: [String; 2],
-    /// Equal for schemas that Confluent's registry takes for the same.
+    /// Equal for schemas that Confluent's registry considers identical.
     pub(crate) equivalent: [String; 2],
 }
 
-/// Reasons to refuse a new schema that parses.
+/// Reasons to reject a new schema even though it parses.
 #[derive(Default)]
 pub(crate) struct Flaws {
     /// Java clients could not parse the schema.
@@ -80,25 +77,25 @@ pub(crate) struct Flaws {
     pub(crate) name: Option<String>,
 }
 
-/// How alike two schemas must be. See [`Forms`].
+/// How closely two schemas must match. See [`Forms`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Likeness {
+pub(crate) enum MatchLevel {
     Same,
     Equivalent,
 }
 
-/// Hashes of a schema's forms, by likeness and by `normalize`.
+/// Hashes of a schema's forms, indexed by [`MatchLevel`] and by `normalize`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Fingerprints([[[u8; 32]; 2]; 2]);
 
 impl Fingerprints {
-    pub(crate) fn are(&self, likeness: Likeness, other: &Fingerprints, normalized: bool) -> bool {
-        let [one, other] = [self, other].map(|it| it.0[likeness as usize][usize::from(normalized)]);
+    pub(crate) fn matches(&self, level: MatchLevel, other: &Fingerprints, normalized: bool) -> bool {
+        let [one, other] = [self, other].map(|it| it.0[level as usize][usize::from(normalized)]);
         one == other
     }
 }
 
-/// A schema with all that it refers to.
+/// A parsed schema with its references resolved.
 pub struct Schema {
     inner: Inner,
     text: String,
@@ -113,7 +110,7 @@ enum Inner {
 }
 
 impl Schema {
-    /// Reads a schema. `sources`: all that it refers to, each behind those that it refers to itself.
+    /// Parses a schema. `sources` must list its transitive references, dependencies first.
     pub fn parse(format: Format, text: &str, sources: &[Source<'_>]) -> Result<Self, Invalid> {
         if text.trim().is_empty() {
             return Err(Invalid("the schema is empty".to_owned()));
@@ -133,7 +130,6 @@ impl Schema {
         })
     }
 
-    /// Its language.
     pub fn format(&self) -> Format {
         match self.inner {
             Inner::Avro(_) => Format::Avro,
@@ -142,71 +138,71 @@ impl Schema {
         }
     }
 
-    /// Its text: JSON without blanks, a `.proto` also where it has come as a descriptor.
+    /// The schema's text: minified JSON, or `.proto` source even if it was submitted as a descriptor.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether a payload is a value of it.
+    /// Validates a payload against the schema.
     pub fn check(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<(), ValidationError> {
         match &self.inner {
-            Inner::Avro(avro) => avro.read(payload, budget, &mut JsonWriter::nothing()),
+            Inner::Avro(avro) => avro.read(payload, budget, &mut JsonWriter::disabled()),
             Inner::Json(json) => json.check(payload, budget),
             Inner::Protobuf(proto) => proto.check(payload, budget),
         }
     }
 
-    /// A payload as JSON on one line. One that is JSON already is not checked beyond that.
+    /// Decodes a payload to single-line JSON. For JSON Schema, only the payload's syntax is checked.
     pub fn to_json(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
-        self.show(payload, budget, JsonWriter::text())
+        self.decode(payload, budget, JsonWriter::text())
     }
 
-    /// The same as a row of a table: an object, whose moments sort as text.
+    /// Decodes a payload to a table row: a JSON object whose timestamps sort correctly as strings.
     pub fn to_row(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
-        let row = Some(self.show(payload, budget, JsonWriter::row())?).filter(|json| json.starts_with('{'));
+        let row = Some(self.decode(payload, budget, JsonWriter::for_row())?).filter(|json| json.starts_with('{'));
         row.ok_or_else(|| mismatch("the value has no fields: a row must be a record, a message or an object"))
     }
 
-    /// The payload that [`Schema::to_row`] shows so. `before`: one that this is a change of, with its schema.
+    /// Encodes a row; the inverse of [`Schema::to_row`]. `previous` is the payload that it updates, with its schema.
     pub fn payload_of(
         &self,
         row: &[u8],
-        before: Option<(&Schema, &[u8])>,
+        previous: Option<(&Schema, &[u8])>,
         budget: &mut WorkBudget,
     ) -> Result<Vec<u8>, ValidationError> {
         let payload = match &self.inner {
-            Inner::Avro(avro) => avro.write(JsonInput::of(row, budget)?, budget)?,
-            Inner::Json(_) => Json::show(row, budget)?.into_bytes(),
+            Inner::Avro(avro) => avro.write(JsonInput::parse(row, budget)?, budget)?,
+            Inner::Json(_) => Json::to_json(row, budget)?.into_bytes(),
             Inner::Protobuf(proto) => {
-                let before = before.and_then(|(schema, payload)| match &schema.inner {
+                let previous = previous.and_then(|(schema, payload)| match &schema.inner {
                     Inner::Protobuf(proto) => Some((proto, payload)),
                     Inner::Avro(_) | Inner::Json(_) => None,
                 });
-                proto.write(JsonInput::of(row, budget)?, before, budget)?
+                proto.write(JsonInput::parse(row, budget)?, previous, budget)?
             }
         };
-        // Nothing is given out that a reader would refuse.
+        // Never return a payload that a reader would reject.
         self.check(&payload, budget)?;
         self.to_row(&payload, budget)?;
         Ok(payload)
     }
 
-    fn show(&self, payload: &[u8], budget: &mut WorkBudget, mut out: JsonWriter) -> Result<String, ValidationError> {
+    fn decode(&self, payload: &[u8], budget: &mut WorkBudget, mut out: JsonWriter) -> Result<String, ValidationError> {
         match &self.inner {
             Inner::Avro(avro) => avro.read(payload, budget, &mut out)?,
-            Inner::Json(_) => return Json::show(payload, budget),
-            Inner::Protobuf(proto) => proto.show(payload, budget, &mut out)?,
+            Inner::Json(_) => return Json::to_json(payload, budget),
+            Inner::Protobuf(proto) => proto.write_json(payload, budget, &mut out)?,
         }
         Ok(out.finish())
     }
 
-    /// Why a reader with this schema cannot read all that is written with another; nothing if he can.
+    /// Returns the reasons why this schema cannot read data written with `writer`. Empty if they are compatible.
     pub fn cannot_read(&self, writer: &Schema) -> Vec<String> {
-        let budget = &mut WorkBudget::for_bytes(COMPARED_AS_BYTES);
+        let budget = &mut WorkBudget::for_bytes(COMPARISON_BUDGET_BYTES);
         let reasons = match (&self.inner, &writer.inner) {
-            (Inner::Avro(reader), Inner::Avro(writer)) => reader.cannot_read(writer, budget),
+            (Inner::Avro(reader), Inner::Avro(writer)) => reader.incompatibilities(writer, budget),
             (Inner::Json(reader), Inner::Json(writer)) => {
-                reader.cannot_read(writer, || WorkBudget::for_bytes(COMPARED_AS_BYTES))
+                reader.incompatibilities(writer, || WorkBudget::for_bytes(COMPARISON_BUDGET_BYTES))
             }
             (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.compare(writer, budget).map(|it| it.reasons),
             _ => Ok(vec![format!(
@@ -218,9 +214,10 @@ impl Schema {
         reasons.unwrap_or_else(|error| vec![format!("TOO_COMPLEX: the schemas cannot be compared: {error}")])
     }
 
-    /// Why it may fail on data of a writer that it is compatible with by the rules of Confluent's registry.
+    /// Returns the reasons why this schema may reject data of `writer`, even if Confluent's rules consider them
+    /// compatible.
     pub(crate) fn warnings(&self, writer: &Schema) -> Vec<String> {
-        let budget = &mut WorkBudget::for_bytes(COMPARED_AS_BYTES);
+        let budget = &mut WorkBudget::for_bytes(COMPARISON_BUDGET_BYTES);
         let warnings = match (&self.inner, &writer.inner) {
             (Inner::Json(reader), Inner::Json(writer)) => reader.may_reject(writer, budget),
             (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.compare(writer, budget).map(|it| it.warnings),
@@ -238,8 +235,8 @@ impl Schema {
         &self.canonical[usize::from(normalized)]
     }
 
-    /// Whether a payload's message indexes select the same messages in both.
-    pub(crate) fn has_indexes_of(&self, other: &Schema) -> bool {
+    /// Whether a payload's message indexes select the same messages in both schemas.
+    pub(crate) fn has_same_indexes(&self, other: &Schema) -> bool {
         match (&self.inner, &other.inner) {
             (Inner::Protobuf(one), Inner::Protobuf(other)) => one.indexes() == other.indexes(),
             _ => true,
@@ -271,15 +268,15 @@ impl Schema {
         Some(text.ok_or_else(|| Invalid(format!("the schema cannot be written with format={format}: {problem}"))))
     }
 
-    /// Bytes that it takes in memory, about. `sources`: those of its texts.
-    pub(crate) fn weight(&self, sources: usize) -> usize {
+    /// Estimated memory use. `source_bytes` is the total size of the schema's text and references.
+    pub(crate) fn memory_size(&self, source_bytes: usize) -> usize {
         const PER_BYTE: usize = 32;
-        let beside = match &self.inner {
+        let extra = match &self.inner {
             Inner::Avro(_) => 0,
-            Inner::Json(json) => json.weight(),
-            Inner::Protobuf(proto) => proto.weight(),
+            Inner::Json(json) => json.memory_size(),
+            Inner::Protobuf(proto) => proto.memory_size(),
         };
-        sources * PER_BYTE + beside
+        source_bytes * PER_BYTE + extra
     }
 }
 

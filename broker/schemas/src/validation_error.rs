@@ -2,39 +2,38 @@
 
 use std::borrow::Cow;
 
-/// Levels of a value that lie in each other, at most.
+/// Maximum nesting depth of a value.
 pub(crate) const MAX_DEPTH: usize = 200;
-/// So many characters of somebody's name or text stand in a message.
-const QUOTED_CHARS: usize = 80;
-/// So many of the innermost steps to a place are named.
-const NAMED_STEPS: usize = 8;
+/// Maximum length of user-supplied text that is quoted in an error message.
+const MAX_QUOTED_CHARS: usize = 80;
+/// An error reports at most this many of the innermost path segments.
+const MAX_PATH_SEGMENTS: usize = 8;
 
 pub(crate) type Result<T, E = ValidationError> = std::result::Result<T, E>;
 
 /// Why a value is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValidationError {
-    /// It is not what the schema says.
-    #[error("{}{reason}", place(.path))]
+    /// The value does not match the schema.
+    #[error("{}{reason}", path_prefix(.path))]
     Wrong {
-        /// The fields and indexes that lead there, the innermost first.
+        /// The field names and indexes that lead to the mismatch, innermost first.
         path: Vec<String>,
-        /// What is wrong there.
         reason: Cow<'static, str>,
     },
-    /// It would take more than its [`WorkBudget`](crate::WorkBudget), or too much memory.
+    /// Processing would exceed the [`WorkBudget`](crate::WorkBudget) or the memory limit.
     #[error("processing needs far more CPU or memory than the value's size justifies")]
     TooCostly,
-    /// It has too many levels.
+    /// The value exceeds the maximum nesting depth.
     #[error("the value is nested too deeply")]
     TooDeep,
 }
 
 impl ValidationError {
-    /// The same, seen from the value that has it in this field.
-    pub(crate) fn inside(mut self, step: &str) -> Self {
+    /// Adds the enclosing field name or index to the error's path.
+    pub(crate) fn in_field(mut self, step: &str) -> Self {
         if let ValidationError::Wrong { path, .. } = &mut self
-            && path.len() < NAMED_STEPS
+            && path.len() < MAX_PATH_SEGMENTS
         {
             path.push(clipped(step).into_owned());
         }
@@ -52,24 +51,24 @@ pub(crate) fn mismatch(reason: impl Into<Cow<'static, str>>) -> ValidationError 
     ValidationError::Wrong { path, reason }
 }
 
-fn place(path: &[String]) -> String {
+fn path_prefix(path: &[String]) -> String {
     let steps: Vec<&str> = path.iter().rev().map(String::as_str).collect();
     match steps.len() {
         0 => String::new(),
-        NAMED_STEPS => format!("at …{}: ", steps.join(".")),
+        MAX_PATH_SEGMENTS => format!("at …{}: ", steps.join(".")),
         _ => format!("at {}: ", steps.join(".")),
     }
 }
 
-/// Somebody's text, short enough for a message.
+/// Truncates user-supplied text for an error message.
 pub(crate) fn clipped(text: &str) -> Cow<'_, str> {
-    match text.char_indices().nth(QUOTED_CHARS) {
+    match text.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]).into(),
         None => text.into(),
     }
 }
 
-/// The level below this one, if there may be one.
-pub(crate) fn deeper(depth: usize) -> Result<usize> {
+/// Returns `depth + 1`, or an error if that exceeds [`MAX_DEPTH`].
+pub(crate) fn descend(depth: usize) -> Result<usize> {
     (depth < MAX_DEPTH).then_some(depth + 1).ok_or(ValidationError::TooDeep)
 }

@@ -1,9 +1,9 @@
-//! The wire format of a value: a zero, the id of its schema in four bytes, the most significant first, and the payload.
+//! Confluent's wire format: a zero magic byte, a four-byte big-endian schema id, and the payload.
 
 use crate::ValidationError;
 use crate::validation_error::{Result, mismatch};
 
-/// The id and the payload of a value; `None` where it is not in the wire format.
+/// Splits a value into schema id and payload. Returns `None` if it is not in the wire format.
 pub fn framed(value: &[u8]) -> Option<(i32, &[u8])> {
     let ([0, id @ ..], payload) = value.split_first_chunk::<5>()? else {
         return None;
@@ -11,18 +11,18 @@ pub fn framed(value: &[u8]) -> Option<(i32, &[u8])> {
     Some((i32::from_be_bytes(*id), payload))
 }
 
-/// Takes so many bytes.
+/// Consumes `len` bytes.
 pub(crate) fn take<'b>(bytes: &mut &'b [u8], len: u64) -> Result<&'b [u8]> {
     let taken = usize::try_from(len).ok().and_then(|len| bytes.split_off(..len));
     taken.ok_or_else(|| mismatch("unexpected end of data"))
 }
 
-/// Takes the bytes of a number.
+/// Consumes the bytes of a fixed-width number.
 pub(crate) fn fixed<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], ValidationError> {
     Ok(take(bytes, N as u64)?.try_into().expect("as many as were asked for"))
 }
 
-/// Takes a number of seven bits a byte, as Avro and Protobuf write them.
+/// Reads a base-128 varint, as used by Avro and Protobuf.
 pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
@@ -35,12 +35,10 @@ pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
     Err(mismatch("a varint exceeds 64 bits"))
 }
 
-/// The number whose sign stands in the lowest bit.
 pub(crate) fn unzigzag(number: u64) -> i64 {
     (number >> 1) as i64 ^ -((number & 1) as i64)
 }
 
-/// Writes what [`varint`] takes.
 pub(crate) fn put_varint(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -49,12 +47,10 @@ pub(crate) fn put_varint(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-/// A number with its sign in the lowest bit.
 pub(crate) fn zigzag(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)) as u64
 }
 
-/// These bytes as text.
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str> {
     str::from_utf8(bytes).map_err(|_| mismatch("a string is not valid UTF-8"))
 }

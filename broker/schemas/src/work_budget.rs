@@ -3,14 +3,14 @@
 use crate::ValidationError;
 use crate::validation_error::Result;
 
-/// Steps that any bytes may take.
+/// Steps granted regardless of the input size.
 const BASE_STEPS: u64 = 4 << 20;
-/// Steps for each of the first [`DEAR_BYTES`], and for each of the others.
+/// Steps granted per byte for the first [`HIGH_RATE_BYTES`], and per byte for the whole input.
 const STEPS_PER_BYTE: (u64, u64) = (128, 8);
-const DEAR_BYTES: u64 = 1 << 20;
-/// Steps that nobody notices: about a millisecond.
-const FEW_STEPS: u64 = 64 << 10;
-/// Bytes that are only compared or copied take a step for so many.
+const HIGH_RATE_BYTES: u64 = 1 << 20;
+/// Limit for inline processing: about a millisecond.
+const MAX_INLINE_STEPS: u64 = 64 << 10;
+/// Comparing or copying this many bytes costs one step.
 const BYTES_PER_STEP: usize = 16;
 
 /// The remaining steps. A step takes a few nanoseconds.
@@ -18,15 +18,15 @@ const BYTES_PER_STEP: usize = 16;
 pub struct WorkBudget(u64);
 
 impl WorkBudget {
-    /// Enough for values of so many bytes together, unless they or their schema are made to be costly.
+    /// A budget that suffices for values totalling `bytes`, unless they or their schema are pathological.
     pub fn for_bytes(bytes: usize) -> Self {
-        let (dear, cheap) = STEPS_PER_BYTE;
-        WorkBudget(BASE_STEPS + dear * DEAR_BYTES.min(bytes as u64) + cheap * bytes as u64)
+        let (high_rate, base_rate) = STEPS_PER_BYTE;
+        WorkBudget(BASE_STEPS + high_rate * HIGH_RATE_BYTES.min(bytes as u64) + base_rate * bytes as u64)
     }
 
-    /// What a thread that others wait for can do in passing for so many bytes.
+    /// A small budget for processing `bytes` inline on a latency-sensitive thread.
     pub fn little(bytes: usize) -> Self {
-        WorkBudget(FEW_STEPS.min(STEPS_PER_BYTE.0.saturating_mul(bytes as u64)))
+        WorkBudget(MAX_INLINE_STEPS.min(STEPS_PER_BYTE.0.saturating_mul(bytes as u64)))
     }
 
     pub(crate) fn spend(&mut self, steps: u64) -> Result<()> {
@@ -34,7 +34,7 @@ impl WorkBudget {
         Ok(())
     }
 
-    pub(crate) fn spend_on(&mut self, bytes: usize) -> Result<()> {
+    pub(crate) fn spend_bytes(&mut self, bytes: usize) -> Result<()> {
         self.spend(1 + (bytes / BYTES_PER_STEP) as u64)
     }
 }

@@ -1,4 +1,4 @@
-//! What a database says of one of its tables.
+//! Reads a table's columns and constraints from the database's catalog.
 
 use files::{listed, quoted};
 
@@ -8,8 +8,9 @@ use crate::session::Session;
 use crate::value::Cell;
 use crate::{Error, Result, TableAddress};
 
-// For each column: its name, its type, the type that tells its kind, whether it has a default (2: one that never changes),
-// whether it is computed, its place in the primary key, whether it is NOT NULL, and how an UPDATE spells its default.
+// Each result row has a column's name, declared type, base type, whether it has a default (2: an identity that cannot
+// be updated), whether it is generated, its position in the primary key, whether it is NOT NULL, and the expression
+// that assigns its default.
 const SQLITE_COLUMNS: &str = "SELECT name, type, type, dflt_value IS NOT NULL, hidden > 0, pk, \"notnull\", \
     '(' || dflt_value || ')' FROM pragma_table_xinfo(?) WHERE hidden <> 1 ORDER BY cid";
 const POSTGRES_COLUMNS: &str = "SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), \
@@ -21,7 +22,7 @@ const POSTGRES_COLUMNS: &str = "SELECT a.attname::text, format_type(a.atttypid, 
     a.attnotnull::int::text, 'DEFAULT'::text \
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
     WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
-/// MariaDB's JSON is a text with a check; MySQL passes over that comment.
+/// MariaDB stores JSON as text with a check constraint. MySQL ignores the `/*M!` comment that detects it.
 const MYSQL_COLUMNS: &str = "SELECT CAST(c.column_name AS CHAR), CAST(c.column_type AS CHAR), \
     CAST(CASE WHEN c.data_type = 'datetime' AND c.column_comment = 'UTC' THEN REPLACE(c.column_type, 'datetime', 'timestamp') \
      WHEN c.data_type = 'longtext' AND c.column_comment = 'JSON' THEN 'json' \
@@ -35,7 +36,7 @@ const MYSQL_COLUMNS: &str = "SELECT CAST(c.column_name AS CHAR), CAST(c.column_t
      WHERE table_schema = DATABASE() AND table_name = ? AND index_name = 'PRIMARY') k ON BINARY k.column_name = BINARY c.column_name \
     WHERE c.table_schema = DATABASE() AND c.table_name = ? ORDER BY c.ordinal_position";
 
-// The tables whose rows go or change when one of this table is deleted.
+// The tables whose rows a foreign key deletes or updates when a row of this table is deleted.
 const SQLITE_DEPENDENTS: &str = "SELECT t.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k \
     WHERE t.type = 'table' AND k.\"table\" = ?1 COLLATE NOCASE AND t.name <> ?1 COLLATE NOCASE \
     AND k.on_delete NOT IN ('NO ACTION', 'RESTRICT')";
@@ -83,47 +84,48 @@ const MYSQL_UNIQUE: &str = "SELECT CAST(index_name AS CHAR), \
 const MYSQL_TRANSACTIONS: &str = "SELECT 'yes' FROM information_schema.tables t JOIN information_schema.engines e \
     ON e.engine = t.engine WHERE t.table_schema = DATABASE() AND t.table_name = ? AND e.transactions = 'YES'";
 
-/// A column of theirs.
+/// A column of an external table.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Column {
     pub(crate) name: String,
-    /// Its type, as the database spells it.
+    /// The declared type, as the catalog reports it.
     pub(crate) declared: String,
-    /// The same in lower case; of a domain, the underlying type.
+    /// The type in lower case. For a domain, its underlying type.
     pub(crate) base: String,
     pub(crate) kind: Kind,
     /// The expression that assigns its default, if it has one.
     pub(crate) default: Option<String>,
     pub(crate) is_required: bool,
-    /// A row keeps the value that it was inserted with.
-    pub(crate) is_fixed: bool,
+    /// `GENERATED ALWAYS AS IDENTITY`: the value cannot be updated.
+    pub(crate) is_immutable: bool,
     pub(crate) is_computed: bool,
 }
 
-/// A table or view of theirs.
+/// A table or view in an external database.
 #[derive(Debug, Clone)]
 pub(crate) struct Table {
     pub(crate) dialect: Dialect,
-    /// As a statement names it.
+    /// The quoted name for use in SQL.
     pub(crate) sql: String,
     pub(crate) columns: Vec<Column>,
-    /// A constraint of SQLite may delete or skip a row, or end the transaction, instead of failing.
+    /// Whether a SQLite constraint has an ON CONFLICT clause that replaces or skips a row, or rolls back, instead of
+    /// failing.
     has_conflict_clause: bool,
     primary: Vec<usize>,
 }
 
 impl Table {
-    /// Nothing if there is none.
+    /// Returns `None` if the table does not exist.
     pub(crate) async fn describe(session: &mut Session, target: &TableAddress) -> Result<Option<Self>> {
-        let (dialect, name) = (session.dialect, parameter(target));
+        let (dialect, name) = (session.dialect, name_param(target));
         let rows = match dialect {
-            Dialect::Sqlite => session.ask(SQLITE_COLUMNS, &[name]).await?,
-            Dialect::Postgres => session.ask(POSTGRES_COLUMNS, &[name]).await?,
+            Dialect::Sqlite => session.query(SQLITE_COLUMNS, &[name]).await?,
+            Dialect::Postgres => session.query(POSTGRES_COLUMNS, &[name]).await?,
             Dialect::MySql => {
                 session
-                    .change("SET @weir_table = CAST(? AS BINARY)", std::slice::from_ref(&name))
+                    .execute("SET @weir_table = CAST(? AS BINARY)", std::slice::from_ref(&name))
                     .await?;
-                session.ask(MYSQL_COLUMNS, &[name.clone(), name]).await?
+                session.query(MYSQL_COLUMNS, &[name.clone(), name]).await?
             }
         };
         let (mut columns, mut primary) = (Vec::new(), Vec::new());
@@ -134,29 +136,29 @@ impl Table {
                 base,
                 has_default,
                 is_computed,
-                place,
+                key_position,
                 is_required,
                 default,
             ] = &row[..]
             else {
                 continue;
             };
-            primary.extend((place.whole() > 0).then_some((place.whole(), columns.len())));
+            primary.extend((key_position.as_int() > 0).then_some((key_position.as_int(), columns.len())));
             columns.push(Column {
                 name: name.text().to_owned(),
                 declared: declared.text().to_owned(),
                 base: base.text().to_ascii_lowercase(),
                 kind: Kind::of(base.text(), dialect),
-                default: (has_default.whole() > 0).then(|| default.text().to_owned()),
-                is_required: is_required.whole() == 1,
-                is_fixed: has_default.whole() == 2,
-                is_computed: is_computed.whole() == 1,
+                default: (has_default.as_int() > 0).then(|| default.text().to_owned()),
+                is_required: is_required.as_int() == 1,
+                is_immutable: has_default.as_int() == 2,
+                is_computed: is_computed.as_int() == 1,
             });
         }
         primary.sort_unstable();
         let has_conflict_clause = dialect == Dialect::Sqlite
             && !session
-                .ask(SQLITE_CONFLICT_CLAUSE, &[parameter(target)])
+                .query(SQLITE_CONFLICT_CLAUSE, &[name_param(target)])
                 .await?
                 .is_empty();
         Ok((!columns.is_empty()).then(|| Table {
@@ -170,15 +172,15 @@ impl Table {
 
     pub(crate) async fn has_rows(&self, session: &mut Session) -> Result<bool> {
         let sql = format!("SELECT 'yes' FROM {} LIMIT 1", self.sql);
-        Ok(!session.ask(&sql, &[]).await?.is_empty())
+        Ok(!session.query(&sql, &[]).await?.is_empty())
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name == name)
     }
 
-    /// The column that an option names.
-    pub(crate) fn named(&self, name: &str, option: &str) -> Result<usize> {
+    /// Returns the index of a column that was given in a command-line option.
+    pub(crate) fn require_column(&self, name: &str, option: &str) -> Result<usize> {
         self.find(name).ok_or_else(|| {
             let (name, names) = (quoted(name), listed(self.columns.iter().map(|it| &it.name)));
             Error::Wrong(format!(
@@ -187,7 +189,7 @@ impl Table {
         })
     }
 
-    /// The columns of the key: those that were named, else that of an export, else the primary key.
+    /// Returns the key columns: `named` if given, or else `_key`, or else the primary key.
     pub(crate) fn key(&self, named: &[String]) -> Result<Vec<usize>> {
         match (named, self.find(files::columns::KEY)) {
             ([], Some(own)) => Ok(vec![own]),
@@ -195,31 +197,33 @@ impl Table {
                 bail!("the table has no primary key: specify the columns that identify a row with --key")
             }
             ([], None) => Ok(self.primary.clone()),
-            _ => named.iter().map(|name| self.named(name, "--key")).collect(),
+            _ => named.iter().map(|name| self.require_column(name, "--key")).collect(),
         }
     }
 
-    /// Whether it has the columns that only a table created by an export has.
+    /// Whether an export created the table, judging by its `_rest` and `_expires` columns.
     pub(crate) fn is_managed(&self) -> bool {
         self.find(files::columns::REST).is_some() && self.find(files::columns::EXPIRES).is_some()
     }
 
-    /// What follows INSERT or UPDATE. Not always `OR ABORT`, since that also overrides the conflict clauses of triggers.
+    /// The conflict clause for INSERT and UPDATE. Uses `OR ABORT` only if needed, because it also overrides the
+    /// conflict clauses of triggers.
     pub(crate) fn on_conflict(&self) -> &'static str {
         if self.has_conflict_clause { " OR ABORT" } else { "" }
     }
 
-    /// A column, as a statement names it.
+    /// A column's quoted name for use in SQL.
     pub(crate) fn quoted(&self, at: usize) -> String {
         self.dialect.quote(&self.columns[at].name)
     }
 }
 
-/// The same table with the schema that it is in, or would be made in. Its position has to lie there too, whoever's `search_path` finds it.
-pub(crate) async fn located(session: &mut Session, target: &TableAddress) -> Result<TableAddress> {
+/// Qualifies the table with the schema in which it exists or would be created. Its position must be stored in that
+/// schema, regardless of the user's `search_path`.
+pub(crate) async fn resolve_schema(session: &mut Session, target: &TableAddress) -> Result<TableAddress> {
     let mut target = target.clone();
     if session.dialect == Dialect::Postgres && target.schema.is_none() {
-        let rows = session.ask(POSTGRES_SCHEMA, &[parameter(&target)]).await?;
+        let rows = session.query(POSTGRES_SCHEMA, &[name_param(&target)]).await?;
         let schema = rows.iter().flatten().find(|cell| **cell != Cell::Null);
         target.schema = schema.map(|cell| cell.text().to_owned());
     }
@@ -228,7 +232,7 @@ pub(crate) async fn located(session: &mut Session, target: &TableAddress) -> Res
 
 /// The other tables that a foreign key changes when a row is deleted. MySQL shows only those that the user has privileges on.
 pub(crate) async fn dependents(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
-    names(
+    query_names(
         session,
         target,
         [SQLITE_DEPENDENTS, POSTGRES_DEPENDENTS, MYSQL_DEPENDENTS],
@@ -238,7 +242,7 @@ pub(crate) async fn dependents(session: &mut Session, target: &TableAddress) -> 
 
 /// The columns that unique indexes cover. An empty name stands for an expression.
 pub(crate) async fn unique_columns(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
-    names(
+    query_names(
         session,
         target,
         [SQLITE_UNIQUE_COLUMNS, POSTGRES_UNIQUE_COLUMNS, MYSQL_UNIQUE_COLUMNS],
@@ -248,10 +252,10 @@ pub(crate) async fn unique_columns(session: &mut Session, target: &TableAddress)
 
 /// The columns that a visible foreign key references with ON UPDATE CASCADE.
 pub(crate) async fn cascading_columns(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
-    names(session, target, [SQLITE_CASCADING, POSTGRES_CASCADING, MYSQL_CASCADING]).await
+    query_names(session, target, [SQLITE_CASCADING, POSTGRES_CASCADING, MYSQL_CASCADING]).await
 }
 
-async fn names(
+async fn query_names(
     session: &mut Session,
     target: &TableAddress,
     [sqlite, postgres, mysql]: [&str; 3],
@@ -261,23 +265,23 @@ async fn names(
         Dialect::Postgres => &format!("{POSTGRES_STORAGE} {postgres}"),
         Dialect::MySql => mysql,
     };
-    let rows = session.ask(sql, &[parameter(target)]).await?;
+    let rows = session.query(sql, &[name_param(target)]).await?;
     Ok(rows.iter().flatten().map(|name| name.text().to_owned()).collect())
 }
 
-/// Refuses what MySQL would take without a word: a table without transactions, and a key that it does not keep unique.
-pub(crate) async fn check_writing(session: &mut Session, target: &TableAddress, key: &[&str]) -> Result<()> {
+/// Rejects what MySQL would silently accept: a non-transactional table, or a key without a unique index.
+pub(crate) async fn check_writable(session: &mut Session, target: &TableAddress, key: &[&str]) -> Result<()> {
     if session.dialect != Dialect::MySql {
         return Ok(());
     }
-    let name = [parameter(target)];
-    if session.ask(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
+    let name = [name_param(target)];
+    if session.query(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
         bail!(
             "{} does not support transactions: it must use ENGINE=InnoDB",
             target.sql()
         );
     }
-    let rows = session.ask(MYSQL_UNIQUE, &name).await?;
+    let rows = session.query(MYSQL_UNIQUE, &name).await?;
     let is_key = |index: &[Vec<Cell>]| {
         let mut columns = index.iter().filter_map(|row| row.get(1));
         index.len() == key.len() && columns.all(|column| key.contains(&column.text()))
@@ -291,8 +295,8 @@ pub(crate) async fn check_writing(session: &mut Session, target: &TableAddress, 
     }
 }
 
-/// How a catalog is asked for a table.
-pub(crate) fn parameter(target: &TableAddress) -> Cell {
+/// The table's name as a parameter for catalog queries.
+pub(crate) fn name_param(target: &TableAddress) -> Cell {
     match target.address.dialect() {
         Dialect::Postgres => Cell::Text(target.sql()),
         _ => Cell::Text(target.name.clone()),

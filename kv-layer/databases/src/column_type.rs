@@ -2,79 +2,79 @@
 
 use crate::dialect::Dialect;
 
-/// Digits of a second that the servers keep.
+/// Maximum fractional-second digits in PostgreSQL and MySQL.
 pub(crate) const TIME_DIGITS: usize = 6;
 
-/// What a column holds.
+/// A column's type, independent of the SQL dialect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Text,
     Bool,
-    /// Of 64 bits at most.
-    Whole,
-    /// With so many digits before and behind the point.
+    /// At most 64 bits.
+    Integer,
+    /// Holds the number of digits before and after the decimal point.
     Decimal {
         whole: u32,
         scale: u32,
     },
     Float,
-    /// A float of 32 bits.
-    Single,
+    /// A 32-bit float.
+    Float32,
     Bytes,
     Json,
     Uuid,
     Date,
-    /// A moment, with so many digits of a second.
-    Instant(usize),
-    /// The same without a zone.
-    Local(usize),
-    /// Of SQLite: each value has a type of its own.
+    /// A timestamp with time zone. Holds the number of fractional-second digits.
+    TimestampTz(usize),
+    /// A timestamp without time zone. Holds the number of fractional-second digits.
+    Timestamp(usize),
+    /// A dynamically typed SQLite column.
     Any,
-    /// Of PostgreSQL, which converts it from and to JSON itself: arrays, ranges, enums, addresses.
+    /// A PostgreSQL type that the server converts to and from JSON, such as an array, range, enum or network address.
     Other,
 }
 
 impl Kind {
-    /// That of a type, as a catalog spells it.
+    /// Classifies a type name from the catalog.
     pub(crate) fn of(declared: &str, dialect: Dialect) -> Self {
         let declared = declared.to_ascii_lowercase();
-        let (before, behind) = declared.split_once('(').unwrap_or((&declared, ""));
-        let (sizes, behind) = behind.split_once(')').unwrap_or_default();
+        let (before, after) = declared.split_once('(').unwrap_or((&declared, ""));
+        let (sizes, after) = after.split_once(')').unwrap_or_default();
         let sizes: Vec<u32> = sizes.split(',').map_while(|size| size.parse().ok()).collect();
-        let name = format!("{before}{behind}");
+        let name = format!("{before}{after}");
         match dialect {
-            Dialect::Sqlite => of_sqlite(&name),
-            Dialect::Postgres => of_postgres(&name, &sizes),
-            Dialect::MySql => of_mysql(&name, &sizes),
+            Dialect::Sqlite => sqlite_kind(&name),
+            Dialect::Postgres => postgres_kind(&name, &sizes),
+            Dialect::MySql => mysql_kind(&name, &sizes),
         }
     }
 
     pub(crate) fn is_number(self) -> bool {
-        matches!(self, Kind::Whole | Kind::Decimal { .. } | Kind::Float | Kind::Single)
+        matches!(self, Kind::Integer | Kind::Decimal { .. } | Kind::Float | Kind::Float32)
     }
 
-    /// For a message.
-    pub(crate) fn wants(self) -> &'static str {
+    /// Describes the accepted values for an error message.
+    pub(crate) fn expected(self) -> &'static str {
         match self {
             Kind::Text | Kind::Any | Kind::Other => "valid Unicode text (in PostgreSQL, without \\u0000)",
             Kind::Bool => "true or false",
-            Kind::Whole => "a 64-bit integer",
-            Kind::Decimal { .. } | Kind::Float | Kind::Single => "a number within its range",
+            Kind::Integer => "a 64-bit integer",
+            Kind::Decimal { .. } | Kind::Float | Kind::Float32 => "a number within its range",
             Kind::Bytes => "base64",
             Kind::Json => "JSON of limited depth (in PostgreSQL, without \\u0000)",
             Kind::Uuid => "a UUID",
             Kind::Date => "a date such as 2030-01-31",
-            Kind::Instant(_) | Kind::Local(_) => "a time such as 2030-01-31T08:00:00Z",
+            Kind::TimestampTz(_) | Kind::Timestamp(_) => "a time such as 2030-01-31T08:00:00Z",
         }
     }
 }
 
-/// By pieces of the name, as SQLite itself does.
-fn of_sqlite(name: &str) -> Kind {
+/// Matches substrings of the type name, like SQLite's affinity rules.
+fn sqlite_kind(name: &str) -> Kind {
     let kinds = [
         ("json", Kind::Json),
         ("bool", Kind::Bool),
-        ("int", Kind::Whole),
+        ("int", Kind::Integer),
         ("char", Kind::Text),
         ("clob", Kind::Text),
         ("text", Kind::Text),
@@ -87,42 +87,42 @@ fn of_sqlite(name: &str) -> Kind {
     found.map_or(Kind::Any, |(_, kind)| kind)
 }
 
-fn of_postgres(name: &str, sizes: &[u32]) -> Kind {
+fn postgres_kind(name: &str, sizes: &[u32]) -> Kind {
     let digits = sizes.first().map_or(TIME_DIGITS, |digits| *digits as usize);
     match name {
         "text" | "character varying" | "character" | "bpchar" | "name" | "citext" => Kind::Text,
         "boolean" => Kind::Bool,
-        "smallint" | "integer" | "bigint" => Kind::Whole,
+        "smallint" | "integer" | "bigint" => Kind::Integer,
         "numeric" => decimal(sizes),
         "double precision" => Kind::Float,
-        "real" => Kind::Single,
+        "real" => Kind::Float32,
         "bytea" => Kind::Bytes,
         "json" | "jsonb" => Kind::Json,
         "uuid" => Kind::Uuid,
         "date" => Kind::Date,
-        "timestamp with time zone" => Kind::Instant(digits),
-        "timestamp without time zone" => Kind::Local(digits),
+        "timestamp with time zone" => Kind::TimestampTz(digits),
+        "timestamp without time zone" => Kind::Timestamp(digits),
         _ => Kind::Other,
     }
 }
 
-fn of_mysql(name: &str, sizes: &[u32]) -> Kind {
+fn mysql_kind(name: &str, sizes: &[u32]) -> Kind {
     let digits = sizes.first().map_or(0, |digits| *digits as usize);
     match name.split(' ').next().unwrap_or_default() {
         "tinyint" | "bit" if sizes == [1] => Kind::Bool,
         "bigint" if name.contains("unsigned") => decimal(&[20, 0]),
-        "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "year" | "bit" => Kind::Whole,
+        "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "year" | "bit" => Kind::Integer,
         "decimal" => decimal(sizes),
         "double" => Kind::Float,
-        "float" => Kind::Single,
+        "float" => Kind::Float32,
         "binary" | "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob" | "vector" => Kind::Bytes,
         "geometry" | "point" | "linestring" | "polygon" | "geometrycollection" | "geomcollection" => Kind::Bytes,
         "multipoint" | "multilinestring" | "multipolygon" => Kind::Bytes,
         "json" => Kind::Json,
         "uuid" => Kind::Uuid,
         "date" => Kind::Date,
-        "timestamp" => Kind::Instant(digits),
-        "datetime" => Kind::Local(digits),
+        "timestamp" => Kind::TimestampTz(digits),
+        "datetime" => Kind::Timestamp(digits),
         _ => Kind::Text,
     }
 }
@@ -130,7 +130,7 @@ fn of_mysql(name: &str, sizes: &[u32]) -> Kind {
 fn decimal(sizes: &[u32]) -> Kind {
     let (whole, scale) = match *sizes {
         [precision, scale] => (precision.saturating_sub(scale), scale),
-        // The most that PostgreSQL keeps.
+        // PostgreSQL's limits for an unconstrained NUMERIC.
         _ => (131_072, 16_383),
     };
     Kind::Decimal { whole, scale }

@@ -1,14 +1,14 @@
-//! How the three spell names and types.
+//! Identifier and type syntax of SQLite, PostgreSQL and MySQL.
 
 use crate::column_type::Kind;
 
-/// Columns that the databases have for themselves.
-const OF_POSTGRES: [&str; 6] = ["tableoid", "xmin", "xmax", "cmin", "cmax", "ctid"];
-const OF_INNODB: [&str; 4] = ["db_row_id", "db_trx_id", "db_roll_ptr", "fts_doc_id"];
-/// Bytes of a key in InnoDB.
-const KEY_BYTES: usize = 3072;
+/// Reserved names of system columns.
+const POSTGRES_RESERVED: [&str; 6] = ["tableoid", "xmin", "xmax", "cmin", "cmax", "ctid"];
+const INNODB_RESERVED: [&str; 4] = ["db_row_id", "db_trx_id", "db_roll_ptr", "fts_doc_id"];
+/// InnoDB's maximum index key size.
+const MAX_KEY_BYTES: usize = 3072;
 
-/// A kind of database. MariaDB speaks as MySQL does.
+/// An SQL dialect. `MySql` includes MariaDB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Sqlite,
@@ -17,7 +17,7 @@ pub(crate) enum Dialect {
 }
 
 impl Dialect {
-    /// A name that stays one, whatever it has.
+    /// Quotes and escapes an identifier.
     pub(crate) fn quote(self, name: &str) -> String {
         match self {
             Dialect::MySql => format!("`{}`", name.replace('`', "``")),
@@ -25,8 +25,8 @@ impl Dialect {
         }
     }
 
-    /// A statement of our own, with a `?` for each parameter, as this database wants it.
-    pub(crate) fn numbered(self, sql: &str) -> String {
+    /// Rewrites `?` placeholders as `$1`, `$2`, … for PostgreSQL. Only for static SQL that has no other question marks.
+    pub(crate) fn placeholders(self, sql: &str) -> String {
         if self != Dialect::Postgres {
             return sql.to_owned();
         }
@@ -37,7 +37,7 @@ impl Dialect {
             .fold(first, |sql, (at, piece)| format!("{sql}${at}{piece}"))
     }
 
-    /// An expression for a text that is compared by its bytes, whatever its collation.
+    /// Wraps a text expression so that it is compared bytewise, regardless of its collation.
     pub(crate) fn bytewise(self, text: &str) -> String {
         match self {
             Dialect::Sqlite => format!("{text} COLLATE BINARY"),
@@ -46,8 +46,8 @@ impl Dialect {
         }
     }
 
-    /// Whether it keeps such a name as it is. PostgreSQL would cut a long one short without a word.
-    pub(crate) fn takes_name(self, name: &str) -> bool {
+    /// Whether the database stores this identifier unchanged. PostgreSQL silently truncates long ones.
+    pub(crate) fn is_valid_name(self, name: &str) -> bool {
         let fits = match self {
             Dialect::Sqlite => name.len() <= 256,
             Dialect::Postgres => name.len() <= 63,
@@ -58,24 +58,25 @@ impl Dialect {
         fits && !name.is_empty() && !name.contains(char::is_control)
     }
 
-    /// What two columns of a table must not have in common; nothing for a name that none can have.
-    pub(crate) fn column_identity(self, name: &str) -> Option<String> {
-        let (identity, taken) = match self {
+    /// Case-folds a column name as the database does, to detect collisions. Returns `None` if the name is invalid or
+    /// reserved.
+    pub(crate) fn folded_name(self, name: &str) -> Option<String> {
+        let (identity, reserved) = match self {
             Dialect::Sqlite => (name.to_ascii_lowercase(), &[][..]),
-            Dialect::Postgres => (name.to_owned(), &OF_POSTGRES[..]),
+            Dialect::Postgres => (name.to_owned(), &POSTGRES_RESERVED[..]),
             Dialect::MySql => {
                 let letters = name.chars().flat_map(char::to_uppercase);
                 (
                     letters.filter_map(|it| it.to_lowercase().next()).collect(),
-                    &OF_INNODB[..],
+                    &INNODB_RESERVED[..],
                 )
             }
         };
-        (self.takes_name(name) && !taken.contains(&identity.as_str())).then_some(identity)
+        (self.is_valid_name(name) && !reserved.contains(&identity.as_str())).then_some(identity)
     }
 
-    /// So many fields get columns: a row of more might not fit a page.
-    pub(crate) fn most_columns(self) -> usize {
+    /// Maximum number of field columns. A wider row might not fit in a page.
+    pub(crate) fn max_columns(self) -> usize {
         match self {
             Dialect::Sqlite => 1000,
             Dialect::Postgres => 300,
@@ -83,18 +84,18 @@ impl Dialect {
         }
     }
 
-    /// The type of a new column, of which [`Kind::of`] makes the same kind again, or one that holds as much.
+    /// The SQL type for a new column. [`Kind::of`] maps it back to the same kind or a wider one.
     pub(crate) fn type_of(self, kind: Kind) -> String {
         use Dialect::{MySql, Postgres, Sqlite};
         match (kind, self) {
             (Kind::Bool, _) => "BOOLEAN".into(),
-            (Kind::Whole, _) => "BIGINT".into(),
-            (Kind::Float | Kind::Single, _) => "DOUBLE PRECISION".into(),
+            (Kind::Integer, _) => "BIGINT".into(),
+            (Kind::Float | Kind::Float32, _) => "DOUBLE PRECISION".into(),
             (Kind::Decimal { .. }, Postgres) => "NUMERIC".into(),
             (Kind::Decimal { whole, scale }, MySql) if scale <= 30 && whole <= 65 - scale => {
                 format!("DECIMAL(65,{scale})")
             }
-            // Without the second word SQLite would make floats of long numbers.
+            // Without TEXT affinity, SQLite would convert long numbers to floats.
             (Kind::Decimal { .. } | Kind::Json, Sqlite) => "JSON TEXT".into(),
             (Kind::Decimal { .. } | Kind::Json, MySql) => "JSON".into(),
             (Kind::Json, Postgres) => "JSONB".into(),
@@ -102,27 +103,27 @@ impl Dialect {
             (Kind::Bytes, Postgres) => "BYTEA".into(),
             (Kind::Bytes, MySql) => "LONGBLOB".into(),
             (Kind::Date, Postgres | MySql) => "DATE".into(),
-            (Kind::Instant(digits), Postgres) => format!("TIMESTAMPTZ({digits})"),
-            (Kind::Local(digits), Postgres) => format!("TIMESTAMP({digits})"),
-            // Its TIMESTAMP ends in 2038.
-            (Kind::Instant(digits), MySql) => format!("DATETIME({digits}) COMMENT 'UTC'"),
-            (Kind::Local(digits), MySql) => format!("DATETIME({digits})"),
+            (Kind::TimestampTz(digits), Postgres) => format!("TIMESTAMPTZ({digits})"),
+            (Kind::Timestamp(digits), Postgres) => format!("TIMESTAMP({digits})"),
+            // MySQL's TIMESTAMP range ends in 2038.
+            (Kind::TimestampTz(digits), MySql) => format!("DATETIME({digits}) COMMENT 'UTC'"),
+            (Kind::Timestamp(digits), MySql) => format!("DATETIME({digits})"),
             (_, MySql) => "LONGTEXT".into(),
             _ => "TEXT".into(),
         }
     }
 
-    /// The same for one of so many columns of a key.
+    /// The SQL type for one column of a key that has `columns` columns.
     pub(crate) fn type_of_key(self, kind: Kind, columns: usize) -> String {
         match (kind, self) {
-            (Kind::Text, Dialect::MySql) => format!("VARCHAR({})", KEY_BYTES / 4 / columns),
-            (Kind::Bytes, Dialect::MySql) => format!("VARBINARY({})", KEY_BYTES / columns),
+            (Kind::Text, Dialect::MySql) => format!("VARCHAR({})", MAX_KEY_BYTES / 4 / columns),
+            (Kind::Bytes, Dialect::MySql) => format!("VARBINARY({})", MAX_KEY_BYTES / columns),
             _ => self.type_of(kind),
         }
     }
 
-    /// What stands behind the columns of a new table. MySQL's texts are told apart by their bytes: `Ana`, `ana` and `ana ` are
-    /// three keys. Each of the two servers passes over the comment that is for the other.
+    /// Options for CREATE TABLE. MySQL gets a binary collation without padding, so that `Ana`, `ana` and `ana ` are
+    /// distinct keys. MySQL and MariaDB each ignore the other's conditional comment.
     pub(crate) fn table_options(self) -> &'static str {
         match self {
             Dialect::MySql => {

@@ -1,9 +1,11 @@
-//! Rows in SQL databases: SQLite, PostgreSQL and MySQL.
+//! Exports rows to and imports rows from SQLite, PostgreSQL and MySQL.
 //!
-//! A [`Sink`] writes rows to a table of theirs, a [`Source`] reads them. Both go by what the database says of its columns.
+//! A [`Sink`] writes to an external table, and a [`Source`] reads from one. Both take the column types from the
+//! database's catalog.
 //!
-//! Invariants: rows and the [`Position`] that they are of change in one transaction, and only from the position that their writer has
-//! seen. Users' values reach a database as parameters and their names in quotes. No message has a password.
+//! Invariants: rows and their [`Position`] are updated in one transaction, and only if the position is still the one
+//! that the writer read. User values are always bound as parameters, and identifiers are always quoted. No message
+//! contains a password.
 
 #![forbid(unsafe_code)]
 
@@ -31,7 +33,7 @@ pub use error::{Error, Result};
 pub use export::{Extent, Position, Sink, WriteOptions, WriteResult};
 pub use import::{PollRange, Source, Watermark, Watermarks, changed, count_missing};
 
-// Released names.
+// Aliases that keep the released API compatible.
 pub use self::{
     PollRange as Reach, TableAddress as Theirs, Watermark as Mark, Watermarks as Marks, WriteOptions as Writing,
     WriteResult as Written,

@@ -22,25 +22,25 @@ use crate::tls::Relay;
 use crate::value::Cell;
 use crate::{Error, Result};
 
-/// So long a connection may take, or the wait for another's lock on a file; and a statement, or the next of its rows.
+/// Timeouts for connecting or waiting for SQLite's file lock, and for a statement or its next row.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(600);
-/// A connection that was not used for so long is not trusted: the servers are told to end it after twice that, so that a writer who
-/// hangs does not keep his locks.
-const IDLE: Duration = Duration::from_secs(60);
+/// A connection is reopened after this much idle time. The server is set to close it after twice as long, so that a
+/// hung writer cannot hold locks.
+const MAX_IDLE: Duration = Duration::from_secs(60);
 /// Rows that SQLite's thread reads ahead. Each can be as large as an import's record limit.
 const SQLITE_ROWS_AHEAD: usize = 8;
 const POSTGRES_BEGIN: &str = "BEGIN; SET LOCAL TIME ZONE 'UTC'; SET LOCAL extra_float_digits = 3; \
                               SET LOCAL idle_in_transaction_session_timeout = '120s'";
-/// With this a statement fails if a policy would hide rows from it, unless the address's `options` ask for the policies.
+/// Makes a statement fail if row-level security would hide rows, unless the URL's `options` set `row_security`.
 const POSTGRES_ALL_ROWS: &str =
     "SELECT set_config(name, 'off', true) FROM pg_settings WHERE name = 'row_security' AND source <> 'client'";
-/// Without the strict mode MySQL cuts what does not fit, and a server-wide `sql_select_limit` would cut an import short.
+/// Without strict mode, MySQL silently truncates values. A server-wide `sql_select_limit` would truncate an import.
 const MYSQL_SESSION: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,NO_AUTO_VALUE_ON_ZERO', \
                              time_zone = '+00:00', autocommit = 1, wait_timeout = 120, foreign_key_checks = 1, unique_checks = 1, \
                              sql_select_limit = 18446744073709551615";
 
-/// Whether a link may write, and so make a file.
+/// Whether a session may write, which includes creating a SQLite file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
@@ -50,8 +50,8 @@ pub(crate) enum Access {
 /// A connection with its session settings applied.
 pub(crate) struct Session {
     pub(crate) dialect: Dialect,
-    wire: Driver,
-    used: Instant,
+    driver: Driver,
+    last_used: Instant,
     in_transaction: bool,
     /// See [`Session::require_all_rows`].
     needs_all_rows: bool,
@@ -64,14 +64,14 @@ enum Driver {
     MySql(MySqlConnection),
 }
 
-/// A statement with its parameters, for the driver that it is given to.
+/// Binds `cells` to a statement, for any of the drivers.
 macro_rules! bound {
     ($sql:expr, $cells:expr) => {
         $cells.iter().fold(
             sqlx::query(AssertSqlSafe($sql)).persistent(false),
             |query, cell| match cell {
                 Cell::Null => query.bind(None::<&str>),
-                Cell::Whole(number) => query.bind(*number),
+                Cell::Int(number) => query.bind(*number),
                 Cell::Float(number) => query.bind(*number),
                 Cell::Text(text) => query.bind(text.as_str()),
                 Cell::Bytes(bytes) => query.bind(bytes.as_slice()),
@@ -84,8 +84,8 @@ impl Session {
     pub(crate) async fn open(address: &Address, access: Access) -> Result<Self> {
         let mut session = Session {
             dialect: address.dialect(),
-            wire: within(CONNECT_TIMEOUT, Driver::connect(address, access)).await??,
-            used: Instant::now(),
+            driver: with_timeout(CONNECT_TIMEOUT, Driver::connect(address, access)).await??,
+            last_used: Instant::now(),
             in_transaction: false,
             needs_all_rows: access == Access::Read,
         };
@@ -95,15 +95,15 @@ impl Session {
         Ok(session)
     }
 
-    /// Connects anew if the server may have ended this one. Not within a transaction.
+    /// Reconnects if the server may have closed the idle connection. Must not be called in a transaction.
     pub(crate) async fn refresh(&mut self, address: &Address, access: Access) -> Result<()> {
-        if self.used.elapsed() >= IDLE {
+        if self.last_used.elapsed() >= MAX_IDLE {
             *self = Session::open(address, access).await?;
         }
         Ok(())
     }
 
-    /// From the next transaction on, makes statements fail that row-level security would restrict to some of the rows.
+    /// Starting with the next transaction, statements fail if row-level security would filter their rows.
     pub(crate) fn require_all_rows(&mut self) {
         self.needs_all_rows = true;
     }
@@ -130,72 +130,73 @@ impl Session {
 
     /// Runs statements without parameters. Outside a transaction, the session remains usable if the database rejects them.
     pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
-        let is_alone = self.enter().await?;
+        let is_implicit = self.begin_implicit().await?;
         let done = self.run(sql).await;
-        if is_alone && matches!(done, Err(Error::Wrong(_))) {
+        if is_implicit && matches!(done, Err(Error::Wrong(_))) {
             self.in_transaction = false;
             self.run("ROLLBACK").await?;
         }
         done?;
-        self.leave(is_alone).await
+        self.commit_implicit(is_implicit).await
     }
 
-    /// Runs a statement, and says how many rows it has matched.
-    pub(crate) async fn change(&mut self, sql: &str, cells: &[Cell]) -> Result<u64> {
-        let is_alone = self.enter().await?;
-        let changed = within(STATEMENT_TIMEOUT, self.wire.change(sql, cells)).await??;
-        self.leave(is_alone).await.map(|()| changed)
+    /// Runs a statement and returns the number of matched rows.
+    pub(crate) async fn execute(&mut self, sql: &str, cells: &[Cell]) -> Result<u64> {
+        let is_implicit = self.begin_implicit().await?;
+        let changed = with_timeout(STATEMENT_TIMEOUT, self.driver.execute(sql, cells)).await??;
+        self.commit_implicit(is_implicit).await.map(|()| changed)
     }
 
-    /// Shows the rows of a query as they come. Of a server all columns have to be text, but those for which `are_bytes` says otherwise.
-    pub(crate) async fn each(
+    /// Streams a query's rows to `visit`. On PostgreSQL and MySQL, every column must be text unless `are_bytes` marks
+    /// it as binary.
+    pub(crate) async fn for_each_row(
         &mut self,
         sql: &str,
         cells: &[Cell],
         are_bytes: &[bool],
-        take: &mut dyn FnMut(Vec<Cell>) -> Result<()>,
+        visit: &mut dyn FnMut(Vec<Cell>) -> Result<()>,
     ) -> Result<()> {
-        let is_alone = self.enter().await?;
-        let mut rows = self.wire.rows(sql, cells, are_bytes);
-        while let Some(row) = within(STATEMENT_TIMEOUT, rows.next()).await? {
-            take(row?)?;
+        let is_implicit = self.begin_implicit().await?;
+        let mut rows = self.driver.rows(sql, cells, are_bytes);
+        while let Some(row) = with_timeout(STATEMENT_TIMEOUT, rows.next()).await? {
+            visit(row?)?;
         }
         drop(rows);
-        self.leave(is_alone).await
+        self.commit_implicit(is_implicit).await
     }
 
-    /// The rows of a small query.
-    pub(crate) async fn ask(&mut self, sql: &str, cells: &[Cell]) -> Result<Vec<Vec<Cell>>> {
+    /// Collects all rows in memory. For small results.
+    pub(crate) async fn query(&mut self, sql: &str, cells: &[Cell]) -> Result<Vec<Vec<Cell>>> {
         let mut rows = Vec::new();
-        let mut take = |row| {
+        let mut visit = |row| {
             rows.push(row);
             Ok(())
         };
-        self.each(sql, cells, &[], &mut take).await?;
+        self.for_each_row(sql, cells, &[], &mut visit).await?;
         Ok(rows)
     }
 
-    /// Precedes a statement. Returns whether it has started a transaction for that statement alone.
-    async fn enter(&mut self) -> Result<bool> {
-        self.used = Instant::now();
-        let is_alone = self.dialect == Dialect::Postgres && !self.in_transaction;
-        if is_alone {
+    /// Call before each statement. Returns true if it started a single-statement transaction.
+    async fn begin_implicit(&mut self) -> Result<bool> {
+        self.last_used = Instant::now();
+        let is_implicit = self.dialect == Dialect::Postgres && !self.in_transaction;
+        if is_implicit {
             self.begin().await?;
         }
-        Ok(is_alone)
+        Ok(is_implicit)
     }
 
-    async fn leave(&mut self, is_alone: bool) -> Result<()> {
-        if is_alone { self.commit().await } else { Ok(()) }
+    async fn commit_implicit(&mut self, is_implicit: bool) -> Result<()> {
+        if is_implicit { self.commit().await } else { Ok(()) }
     }
 
     async fn run(&mut self, sql: &str) -> Result<()> {
-        self.used = Instant::now();
-        Ok(within(STATEMENT_TIMEOUT, self.wire.command(sql)).await??)
+        self.last_used = Instant::now();
+        Ok(with_timeout(STATEMENT_TIMEOUT, self.driver.command(sql)).await??)
     }
 }
 
-/// What these give is boxed, so that the drivers' code is made once, here.
+/// Futures and streams are boxed, so that the drivers' generic code is instantiated only here.
 impl Driver {
     fn connect(address: &Address, access: Access) -> BoxFuture<'_, Result<Self>> {
         Box::pin(async move {
@@ -238,19 +239,19 @@ impl Driver {
     fn command<'w>(&'w mut self, sql: &'w str) -> BoxFuture<'w, sqlx::Result<()>> {
         Box::pin(async move {
             match self {
-                Driver::Sqlite(wire) => wire.execute(AssertSqlSafe(sql)).await.map(drop),
-                Driver::Postgres(wire) => wire.execute(AssertSqlSafe(sql)).await.map(drop),
-                Driver::MySql(wire) => wire.execute(AssertSqlSafe(sql)).await.map(drop),
+                Driver::Sqlite(conn) => conn.execute(AssertSqlSafe(sql)).await.map(drop),
+                Driver::Postgres(conn) => conn.execute(AssertSqlSafe(sql)).await.map(drop),
+                Driver::MySql(conn) => conn.execute(AssertSqlSafe(sql)).await.map(drop),
             }
         })
     }
 
-    fn change<'w>(&'w mut self, sql: &'w str, cells: &'w [Cell]) -> BoxFuture<'w, sqlx::Result<u64>> {
+    fn execute<'w>(&'w mut self, sql: &'w str, cells: &'w [Cell]) -> BoxFuture<'w, sqlx::Result<u64>> {
         Box::pin(async move {
             Ok(match self {
-                Driver::Sqlite(wire) => bound!(sql, cells).execute(wire).await?.rows_affected(),
-                Driver::Postgres(wire) => bound!(sql, cells).execute(wire).await?.rows_affected(),
-                Driver::MySql(wire) => bound!(sql, cells).execute(wire).await?.rows_affected(),
+                Driver::Sqlite(conn) => bound!(sql, cells).execute(conn).await?.rows_affected(),
+                Driver::Postgres(conn) => bound!(sql, cells).execute(conn).await?.rows_affected(),
+                Driver::MySql(conn) => bound!(sql, cells).execute(conn).await?.rows_affected(),
             })
         })
     }
@@ -271,19 +272,19 @@ impl Driver {
             };
         }
         match self {
-            Driver::Sqlite(wire) => Box::pin(bound!(sql, cells).fetch(wire).map(|row| of_sqlite(&row?))),
+            Driver::Sqlite(wire) => Box::pin(bound!(sql, cells).fetch(wire).map(|row| sqlite_cells(&row?))),
             Driver::Postgres(wire) => of_server!(wire),
             Driver::MySql(wire) => of_server!(wire),
         }
     }
 }
 
-fn of_sqlite(row: &SqliteRow) -> sqlx::Result<Vec<Cell>> {
+fn sqlite_cells(row: &SqliteRow) -> sqlx::Result<Vec<Cell>> {
     let one = |at: usize| {
         let value = row.try_get_raw(at)?;
         Ok(match value.type_info().name() {
             _ if value.is_null() => Cell::Null,
-            "INTEGER" => Cell::Whole(row.try_get_unchecked(at)?),
+            "INTEGER" => Cell::Int(row.try_get_unchecked(at)?),
             "REAL" => Cell::Float(row.try_get_unchecked(at)?),
             name => cell(row.try_get_unchecked(at)?, name == "BLOB"),
         })
@@ -299,7 +300,7 @@ fn cell(bytes: Option<Vec<u8>>, is_bytes: bool) -> Cell {
     }
 }
 
-async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T> {
+async fn with_timeout<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T> {
     let done = tokio::time::timeout(timeout, work).await;
     done.map_err(|_| Error::Away(format!("no response within {} s", timeout.as_secs())))
 }

@@ -5,7 +5,6 @@ use std::str::FromStr;
 
 use encoding_rs::{Decoder, DecoderResult, Encoding};
 
-/// Bytes that are converted at once.
 const CHUNK_BYTES: usize = 16 << 10;
 /// Names that Python and Windows use, but the Encoding Standard does not list.
 const ALIASES: [(&str, &str); 8] = [

@@ -1,48 +1,45 @@
-//! The columns that a file has beside the fields of its rows.
+//! The reserved columns that a file has in addition to the rows' fields.
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 
-/// The key, as everybody sees it.
+/// The record key.
 pub const KEY: &str = "_key";
-/// The same in a text, where it is none.
+/// The key in base64, for binary keys in text formats.
 pub const KEY_BASE64: &str = "_key_base64";
-/// The value, in a table of bytes.
+/// The value, if the table stores raw bytes.
 pub const VALUE: &str = "_value";
-/// The same in a text, where it is none.
+/// The value in base64, for binary values in text formats.
 pub const VALUE_BASE64: &str = "_value_base64";
-/// When the row ends.
+/// The row's expiry time.
 pub const EXPIRES: &str = "_expires";
-/// A JSON object of the fields that have no column, or that theirs would not give back as they are.
+/// A JSON object with the fields that have no column, or that would not round-trip through their column.
 pub const REST: &str = "_rest";
 
-/// In the export of a topic: the record's partition.
+/// The record's partition. This and the following columns appear only in topic exports.
 pub(crate) const PARTITION: &str = "_partition";
-/// Its offset.
 pub(crate) const OFFSET: &str = "_offset";
-/// Its timestamp.
 pub(crate) const TIMESTAMP: &str = "_timestamp";
-/// Its headers, as a list.
+/// The record's headers, as a list.
 pub(crate) const HEADERS: &str = "_headers";
-/// `true` if its value is null.
+/// `true` if the record's value is null.
 pub(crate) const TOMBSTONE: &str = "_tombstone";
 
-/// The most columns that fields get.
+/// Maximum number of field columns.
 pub(crate) const MAX: usize = 1000;
-/// The most bytes of a column's name.
-const LONGEST_NAME: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 
 /// Whether a name is reserved in the export of a table.
 pub fn is_own(name: &str) -> bool {
     name.starts_with('_') && [KEY, KEY_BASE64, VALUE, VALUE_BASE64, EXPIRES, REST].contains(&name)
 }
 
-/// Whether other programs take a column of this name.
-pub(crate) fn is_usable(name: &str) -> bool {
-    (1..=LONGEST_NAME).contains(&name.len()) && !name.contains(char::is_control)
+/// Whether other programs accept this as a column name.
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control)
 }
 
-/// Bytes as text. No bytes are `=`, since an empty cell says that there is nothing.
+/// Encodes empty input as `=`, because an empty cell means that the value is absent.
 pub(crate) fn to_base64(bytes: &[u8]) -> String {
     match bytes {
         [] => "=".to_owned(),
@@ -50,7 +47,7 @@ pub(crate) fn to_base64(bytes: &[u8]) -> String {
     }
 }
 
-/// The way back.
+/// The inverse of [`to_base64`].
 pub(crate) fn from_base64(text: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }

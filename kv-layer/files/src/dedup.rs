@@ -12,9 +12,9 @@ use crate::Result;
 use crate::scratch::{Block, Scratch};
 
 const BUCKETS: usize = 256;
-/// A hash, and the record's turn.
+/// A 16-byte key hash and an 8-byte sequence number.
 const ENTRY_BYTES: usize = 24;
-/// A bucket's entries go to the disk when they have so many bytes.
+/// A bucket's buffer is spilled to disk at this size.
 const BLOCK_BYTES: usize = 1024 * ENTRY_BYTES;
 
 /// The key hashes of all records, in order.
@@ -23,14 +23,14 @@ pub(crate) struct Deduplicator {
     scratch: Scratch,
     buckets: Vec<Bucket>,
     seed: u64,
-    /// Records with a value so far.
+    /// Number of non-tombstone records so far.
     rows: u64,
 }
 
 #[derive(Debug, Clone, Default)]
 struct Bucket {
     blocks: Vec<Block>,
-    newest: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 /// A bitmap over the records that have a value.
@@ -47,32 +47,31 @@ impl Deduplicator {
         })
     }
 
-    /// Notes the next record.
     pub(crate) fn push(&mut self, key: &[u8], has_value: bool) -> Result<()> {
         let hash = XxHash3_128::oneshot_with_seed(self.seed, key);
-        // A deletion has its turn between the row before it and the one behind.
-        let turn = 2 * self.rows + u64::from(has_value);
+        // Rows get odd sequence numbers. A tombstone gets the even number between its neighbouring rows.
+        let seq = 2 * self.rows + u64::from(has_value);
         self.rows += u64::from(has_value);
         let bucket = &mut self.buckets[hash as usize % BUCKETS];
-        bucket.newest.extend_from_slice(&hash.to_le_bytes());
-        bucket.newest.extend_from_slice(&turn.to_le_bytes());
-        if bucket.newest.len() >= BLOCK_BYTES {
-            bucket.blocks.push(self.scratch.take(&mut bucket.newest)?);
+        bucket.buffer.extend_from_slice(&hash.to_le_bytes());
+        bucket.buffer.extend_from_slice(&seq.to_le_bytes());
+        if bucket.buffer.len() >= BLOCK_BYTES {
+            bucket.blocks.push(self.scratch.spill(&mut bucket.buffer)?);
         }
         Ok(())
     }
 
-    /// The records with a value behind which no other has their key.
+    /// Returns the rows that are the latest record for their key.
     pub(crate) fn finish(self) -> Result<RowSet> {
         let mut chosen = RowSet(vec![0; self.rows.div_ceil(64) as usize]);
-        let (mut turns, mut room) = (Turns::default(), Vec::new());
+        let (mut latest, mut buffer) = (LatestByHash::default(), Vec::new());
         for bucket in &self.buckets {
-            turns.clear();
+            latest.clear();
             for block in &bucket.blocks {
-                note(self.scratch.read(*block, &mut room)?, &mut turns);
+                load_entries(self.scratch.read(*block, &mut buffer)?, &mut latest);
             }
-            note(&bucket.newest, &mut turns);
-            for row in turns.values().filter(|turn| *turn % 2 == 1).map(|turn| turn / 2) {
+            load_entries(&bucket.buffer, &mut latest);
+            for row in latest.values().filter(|seq| *seq % 2 == 1).map(|seq| seq / 2) {
                 chosen.0[(row / 64) as usize] |= 1 << (row % 64);
             }
         }
@@ -80,21 +79,21 @@ impl Deduplicator {
     }
 }
 
-/// The latest turn of each hash.
-type Turns = std::collections::HashMap<u128, u64, std::hash::BuildHasherDefault<Hashed>>;
+/// The latest sequence number for each key hash.
+type LatestByHash = std::collections::HashMap<u128, u64, std::hash::BuildHasherDefault<UpperHalfHasher>>;
 
-fn note(entries: &[u8], turns: &mut Turns) {
-    for [low, high, turn] in entries.as_chunks::<8>().0.as_chunks::<3>().0 {
+fn load_entries(entries: &[u8], latest: &mut LatestByHash) {
+    for [low, high, seq] in entries.as_chunks::<8>().0.as_chunks::<3>().0 {
         let hash = u128::from(u64::from_le_bytes(*high)) << 64 | u128::from(u64::from_le_bytes(*low));
-        turns.insert(hash, u64::from_le_bytes(*turn));
+        latest.insert(hash, u64::from_le_bytes(*seq));
     }
 }
 
-/// Takes of a hash the half that has not chosen its bucket.
+/// Uses the upper half of a key hash as is. The lower half selects the bucket.
 #[derive(Default)]
-struct Hashed(u64);
+struct UpperHalfHasher(u64);
 
-impl std::hash::Hasher for Hashed {
+impl std::hash::Hasher for UpperHalfHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.0 = bytes.iter().fold(self.0, |hash, byte| hash << 8 | u64::from(*byte));
     }
@@ -109,7 +108,7 @@ impl std::hash::Hasher for Hashed {
 }
 
 impl RowSet {
-    pub(crate) fn has(&self, row: u64) -> bool {
+    pub(crate) fn contains(&self, row: u64) -> bool {
         self.0[(row / 64) as usize] >> (row % 64) & 1 == 1
     }
 

@@ -3,55 +3,48 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
-/// What an imported file is called in messages.
+/// How error messages refer to the imported file.
 pub(crate) const SOURCE: &str = "the file";
-/// So many characters of users' text are shown in a message.
-const SHOWN: usize = 40;
+/// Maximum length of user-supplied text that is quoted in a message.
+const MAX_QUOTED_CHARS: usize = 40;
 
-/// A value, or why there is none.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Why a file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// One row is wrong.
+    /// A row is invalid.
     #[error("{at}: {problem}")]
     Row {
-        /// Which.
         at: At,
-        /// What is wrong, and what to do.
+        /// The problem and how to fix it.
         problem: String,
     },
-    /// The file as a whole is, or what was said of it.
+    /// The file as a whole or an import option is invalid.
     #[error("{0}")]
     File(String),
-    /// What is read from or written to has failed.
+    /// Reading the input or writing the output failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The temporary file has.
+    /// I/O on a temporary file failed.
     #[error("cannot use a temporary file in {}: {source}; free disk space there, or set TMPDIR to another directory", folder.display())]
-    Temporary {
-        /// Where it lies.
-        folder: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// Parquet's own structures are wrong, or of a kind that is not read.
+    Temporary { folder: PathBuf, source: io::Error },
+    /// The Parquet file is malformed or uses an unsupported feature.
     #[error(transparent)]
     Parquet(#[from] parquet::errors::ParquetError),
 }
 
-/// A place in a file, counted from 1.
+/// A 1-based position in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum At {
-    /// Of a text.
+    /// A line of a text file.
     Line(u64),
-    /// Of a Parquet file.
+    /// A row of a Parquet file.
     Row(u64),
 }
 
 impl At {
-    pub(crate) fn wrong(self, problem: impl Into<String>) -> Error {
+    pub(crate) fn error(self, problem: impl Into<String>) -> Error {
         let problem = problem.into();
         Error::Row { at: self, problem }
     }
@@ -66,16 +59,16 @@ impl fmt::Display for At {
     }
 }
 
-/// The beginning of users' text, in quotes, with nothing in it that a terminal would obey.
+/// Quotes user-supplied text for a message, truncating it and escaping control characters.
 pub fn quoted(text: impl AsRef<[u8]>) -> String {
     let text = String::from_utf8_lossy(text.as_ref());
-    match text.char_indices().nth(SHOWN) {
+    match text.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((end, _)) => format!("{:?}…", &text[..end]),
         None => format!("{text:?}"),
     }
 }
 
-/// The first of some names, for a message.
+/// Formats the first 20 names as a list for a message.
 pub fn listed(names: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
     const MAX: usize = 20;
     let mut names = names.into_iter();

@@ -1,4 +1,4 @@
-//! The fields of a row, for who takes them to columns elsewhere.
+//! Access to a row's fields, for exporters in other crates.
 
 use std::borrow::Cow;
 
@@ -8,12 +8,12 @@ use crate::json::{self, Text};
 #[derive(Clone, Copy)]
 pub struct Field<'a> {
     name: Text<'a>,
-    /// Its value, as it is written.
+    /// The value as raw JSON.
     pub value: &'a str,
 }
 
 impl<'a> Field<'a> {
-    /// Those of an object, in their order. Nothing if it is none.
+    /// Returns an object's fields in order, or `None` if the input is not a JSON object.
     pub fn all(object: &'a [u8]) -> Option<Vec<Self>> {
         let mut fields = Vec::new();
         model::json::each_member(str::from_utf8(object).ok()?, |name, value| {
@@ -22,12 +22,12 @@ impl<'a> Field<'a> {
         Some(fields)
     }
 
-    /// Its name, unless that has half of a character.
+    /// Returns `None` if the name contains a lone surrogate.
     pub fn name(&self) -> Option<Cow<'a, str>> {
         self.name.to_str()
     }
 
-    /// An object of these.
+    /// Serializes `fields` as a JSON object.
     pub fn object(fields: &[Self]) -> String {
         let mut object = json::Object::default();
         for field in fields {

@@ -1,4 +1,4 @@
-//! The JSON types that the rows of an existing table have in their top-level fields. An import keeps to them.
+//! The JSON types of an existing table's top-level fields, which an import follows.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -16,11 +16,11 @@ pub(crate) enum FieldType {
     Number,
     Bool,
     Nested,
-    /// The rows disagree.
+    /// The field has different types in different rows.
     Mixed,
 }
 
-/// The types of the fields in the rows that were noted.
+/// The field types of the rows seen so far.
 #[derive(Debug, Clone, Default)]
 pub struct FieldTypes {
     /// `None` for a wanted field that no row has had yet.
@@ -36,17 +36,17 @@ impl FieldTypes {
         FieldTypes { types, missing }
     }
 
-    /// Notes the fields of a row.
+    /// Records the types of a row's fields.
     pub fn note(&mut self, object: &[u8]) {
         each_typed_field(object, |name, found| {
-            let has_room = self.types.len() < MAX_FIELDS;
+            let has_capacity = self.types.len() < MAX_FIELDS;
             match self.types.get_mut(name) {
                 Some(Some(known)) if *known != found => *known = FieldType::Mixed,
                 Some(unknown @ None) => {
                     *unknown = Some(found);
                     self.missing -= 1;
                 }
-                None if has_room => _ = self.types.insert(name.to_owned(), Some(found)),
+                None if has_capacity => _ = self.types.insert(name.to_owned(), Some(found)),
                 _ => {}
             }
         });
@@ -81,7 +81,7 @@ impl FieldTypes {
     }
 }
 
-fn each_typed_field(object: &[u8], mut take: impl FnMut(&str, FieldType)) {
+fn each_typed_field(object: &[u8], mut visit: impl FnMut(&str, FieldType)) {
     if !json::is_utf_8(object) {
         return;
     }
@@ -94,7 +94,7 @@ fn each_typed_field(object: &[u8], mut take: impl FnMut(&str, FieldType)) {
             Some(_) => FieldType::Number,
         };
         if let Some(name) = name.to_str() {
-            take(&name, found);
+            visit(&name, found);
         }
     });
 }

@@ -25,7 +25,7 @@ pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<
             Values::Json => {}
         }
         if let Some(end) = row.expires {
-            write!(line.named(EXPIRES), "{end}")?;
+            write!(line.field(EXPIRES), "{end}")?;
         }
         write_line(line.close(), &mut out)?;
         Ok(true)
@@ -44,7 +44,7 @@ pub(crate) fn write_records(rows: &mut Rows, out: impl Write) -> Result<()> {
 }
 
 fn write_line(text: &mut [u8], out: &mut impl Write) -> Result<()> {
-    // Ends of lines stand between the parts of JSON alone, never in a text.
+    // In valid JSON, raw line breaks occur only between tokens, so they can be replaced with spaces.
     for byte in text.iter_mut() {
         *byte = if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
     }
@@ -54,12 +54,12 @@ fn write_line(text: &mut [u8], out: &mut impl Write) -> Result<()> {
 
 fn push_bytes(line: &mut Object, [as_text, as_base64]: [&str; 2], bytes: &[u8]) {
     match str::from_utf8(bytes) {
-        Ok(text) if !text.is_empty() => push_text(text, line.named(as_text)),
-        _ => push_text(&columns::to_base64(bytes), line.named(as_base64)),
+        Ok(text) if !text.is_empty() => push_text(text, line.field(as_text)),
+        _ => push_text(&columns::to_base64(bytes), line.field(as_base64)),
     }
 }
 
-/// Nothing where the value is no row.
+/// Returns `None` if the value is not a JSON object.
 fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()> {
     json::is_utf_8(object).then_some(())?;
     let mut is_usual = true;
@@ -78,18 +78,18 @@ fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()
         }
     })?;
     if !rest.is_empty() {
-        line.named(REST).extend_from_slice(rest.close());
+        line.field(REST).extend_from_slice(rest.close());
     }
     Some(())
 }
 
-/// Shows what should be the objects of a file, however they are laid out.
-pub(crate) fn read(file: &TextFile<'_>, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+/// Calls `visit` for each top-level object, regardless of line breaks. The objects are not validated.
+pub(crate) fn read(file: &TextFile<'_>, mut visit: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
     let mut objects = Objects::new(SOURCE);
-    split::each_of(file.text()?, |chunk| {
+    split::for_each_chunk(file.text()?, |chunk| {
         let whole = objects.push(chunk).map_err(Error::File)?;
         whole
             .iter()
-            .try_for_each(|(line, object)| take(At::Line(*line), object))
+            .try_for_each(|(line, object)| visit(At::Line(*line), object))
     })
 }

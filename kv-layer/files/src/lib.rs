@@ -1,9 +1,9 @@
-//! Rows as files: JSON lines, CSV and Parquet.
+//! Exports and imports table rows as JSON Lines, CSV and Parquet.
 //!
-//! Both ways lead through a [`Spool`], which takes records in their order and keeps the latest of each key in a temporary file. So an
-//! export knows all its columns before it writes the first row, and an import has checked every row before it writes one.
+//! Both directions go through a [`Spool`], a temporary file that keeps the latest record of each key. So an export
+//! knows all columns before it writes the first row, and an import validates all rows before it writes any.
 //!
-//! Invariant: what [`write()`] writes, [`read()`] gives back as the same rows. No bytes of a file panic here.
+//! Invariant: [`read()`] returns exactly the rows that [`write()`] wrote. Malformed files never cause a panic.
 
 #![forbid(unsafe_code)]
 
@@ -49,10 +49,10 @@ pub use records::{RecordSpool, TopicRecord};
 pub use spool::{Row, Rows, Spool};
 pub use table_metadata::Origin;
 
-// Released names.
+// Aliases that keep the released API compatible.
 pub use self::{ImportOptions as Reading, Importer as Intake, split as pieces};
 
-/// Writes rows as a file. Records whose values are no rows of their table are left out. Says how many were written.
+/// Exports rows to a file and returns their count. Skips records whose values are not valid rows of the table.
 pub fn write(rows: &mut Rows, origin: &Origin, format: Format, out: impl Write + Send) -> Result<u64> {
     let layout = Layout::of(&origin.settings, origin.partitions())?;
     match format {

@@ -15,15 +15,12 @@ pub(crate) const LEADING_COLUMNS: &[u8] = br#"{"_key":"k","_partition":0,"_offse
 /// A record of a topic.
 #[derive(Debug, Clone, Copy)]
 pub struct TopicRecord<'a> {
-    /// Its partition.
     pub partition: i32,
-    /// Its offset.
     pub offset: i64,
     /// Milliseconds since 1970, or -1 if it has no timestamp.
     pub timestamp: i64,
-    /// Its key.
     pub key: Option<&'a [u8]>,
-    /// Its value; `None` in a tombstone.
+    /// `None` in a tombstone.
     pub value: Option<&'a [u8]>,
     /// The keys and values of its headers.
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
@@ -38,7 +35,7 @@ pub struct RecordSpool {
 }
 
 impl RecordSpool {
-    /// An empty one in this folder.
+    /// Creates an empty spool with its temporary files in `folder`.
     pub fn new(folder: &Path) -> Result<Self> {
         Ok(RecordSpool {
             spool: Spool::new(folder, 0)?,
@@ -47,25 +44,24 @@ impl RecordSpool {
         })
     }
 
-    /// Adds a record.
     pub fn push(&mut self, record: TopicRecord<'_>) -> Result<()> {
         let object = &mut self.object;
         object.clear();
         push_bytes(object, [KEY, KEY_BASE64], record.key);
-        write!(object.named(PARTITION), "{}", record.partition)?;
-        write!(object.named(OFFSET), "{}", record.offset)?;
+        write!(object.field(PARTITION), "{}", record.partition)?;
+        write!(object.field(OFFSET), "{}", record.offset)?;
         if record.timestamp != -1 {
-            write!(object.named(TIMESTAMP), "{}", record.timestamp)?;
+            write!(object.field(TIMESTAMP), "{}", record.timestamp)?;
         }
         if !record.headers.is_empty() {
-            push_headers(object.named(HEADERS), record.headers);
+            push_headers(object.field(HEADERS), record.headers);
         }
         match record.value {
             Some(value) => push_value(object, value),
-            None => object.named(TOMBSTONE).extend_from_slice(b"true"),
+            None => object.field(TOMBSTONE).extend_from_slice(b"true"),
         }
         self.count += 1;
-        // The spool keeps one row per key, so each record gets its own.
+        // The spool keeps one row per key, so each record gets a unique key.
         let (key, value, expires) = (&self.count.to_le_bytes(), &*object.close(), None);
         self.spool.put(Row { key, value, expires }).map(drop)
     }
@@ -125,7 +121,7 @@ fn push_bytes(object: &mut Object, [as_text, as_base64]: [&str; 2], bytes: Optio
     let Some(bytes) = bytes else { return };
     let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r".contains(byte);
     match str::from_utf8(bytes) {
-        Ok(text) if !bytes.iter().any(is_binary) => push_text(text, object.named(as_text)),
-        _ => push_text(&columns::to_base64(bytes), object.named(as_base64)),
+        Ok(text) if !bytes.iter().any(is_binary) => push_text(text, object.field(as_text)),
+        _ => push_text(&columns::to_base64(bytes), object.field(as_base64)),
     }
 }

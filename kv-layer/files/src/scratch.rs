@@ -1,4 +1,4 @@
-//! A temporary file of blocks. It has no name, so nothing is left of it however the process ends.
+//! A temporary file of blocks. It is unlinked, so it disappears however the process exits.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +15,7 @@ pub(crate) struct Scratch {
     end: u64,
 }
 
-/// Where one lies.
+/// The location of a block in the file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Block {
     position: u64,
@@ -31,33 +31,32 @@ impl Scratch {
         })
     }
 
-    /// Writes these bytes, and leaves none.
-    pub(crate) fn take(&mut self, bytes: &mut Vec<u8>) -> Result<Block> {
+    /// Appends `bytes` as a block, and clears the buffer.
+    pub(crate) fn spill(&mut self, bytes: &mut Vec<u8>) -> Result<Block> {
         let (position, length) = (self.end, bytes.len());
         let written = self.file.write_all_at(bytes, position);
-        written.map_err(|source| failed(&self.folder, source))?;
+        written.map_err(|source| temp_file_error(&self.folder, source))?;
         self.end += length as u64;
         bytes.clear();
         Ok(Block { position, length })
     }
 
-    /// The bytes of a block.
-    pub(crate) fn read<'r>(&self, block: Block, room: &'r mut Vec<u8>) -> Result<&'r [u8]> {
-        if room.len() < block.length {
-            room.resize(block.length, 0);
+    pub(crate) fn read<'r>(&self, block: Block, buffer: &'r mut Vec<u8>) -> Result<&'r [u8]> {
+        if buffer.len() < block.length {
+            buffer.resize(block.length, 0);
         }
-        let bytes = &mut room[..block.length];
+        let bytes = &mut buffer[..block.length];
         let read = self.file.read_exact_at(bytes, block.position);
-        read.map_err(|source| failed(&self.folder, source))?;
+        read.map_err(|source| temp_file_error(&self.folder, source))?;
         Ok(bytes)
     }
 }
 
 pub(crate) fn temporary_file(folder: &Path) -> Result<File> {
-    tempfile::tempfile_in(folder).map_err(|source| failed(folder, source))
+    tempfile::tempfile_in(folder).map_err(|source| temp_file_error(folder, source))
 }
 
-fn failed(folder: &Path, source: io::Error) -> Error {
+fn temp_file_error(folder: &Path, source: io::Error) -> Error {
     let folder = folder.to_owned();
     Error::Temporary { folder, source }
 }

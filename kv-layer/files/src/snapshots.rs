@@ -1,26 +1,27 @@
-//! The snapshots in a folder, by their names: `TABLE-20261231T235959.999Z.parquet`.
+//! Identifies table snapshots by file name: `TABLE-20261231T235959.999Z.parquet`.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
-const END: &str = ".parquet";
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
+const EXTENSION: &str = ".parquet";
 
-/// A snapshot, as its name tells it.
+/// A snapshot's table and time, as encoded in its file name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Snapshot {
     /// When it was taken, in milliseconds since 1970.
     pub taken_ms: i64,
-    /// Of which table.
     pub table: String,
 }
 
 impl Snapshot {
-    /// That of a file; nothing for any other file.
+    /// Parses a file name. Returns `None` if it is not a snapshot's.
     pub fn of_name(name: &str) -> Option<Self> {
-        let (table, time) = name.strip_suffix(END)?.rsplit_once('-')?;
-        let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
+        let (table, time) = name.strip_suffix(EXTENSION)?.rsplit_once('-')?;
+        let time = Offset::UTC
+            .to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?)
+            .ok()?;
         let snapshot = Snapshot {
             taken_ms: time.as_millisecond(),
             table: table.to_owned(),
@@ -28,13 +29,14 @@ impl Snapshot {
         (snapshot.name() == name).then_some(snapshot)
     }
 
-    /// The name of its file.
+    /// The snapshot's file name.
     pub fn name(&self) -> String {
         let time = Timestamp::from_millisecond(self.taken_ms).unwrap_or_default();
-        format!("{}-{}{END}", self.table, time.strftime(TIME))
+        format!("{}-{}{EXTENSION}", self.table, time.strftime(TIME_FORMAT))
     }
 
-    /// Those of its table that go, now that it is whole and so many are kept. It stays itself, whatever the clocks have said.
+    /// Returns the table's snapshots to delete after this one is complete, so that `keep` remain. Never includes this
+    /// one, even if the clock went backwards.
     pub fn replaces(&self, mut all: Vec<Snapshot>, keep: usize) -> Vec<Snapshot> {
         all.retain(|other| other.table == self.table && other != self);
         all.sort();
@@ -43,31 +45,36 @@ impl Snapshot {
     }
 }
 
-/// Why no snapshot is chosen.
+/// Why no snapshot could be selected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoSnapshot {
-    /// There is none at all.
+    /// There are no snapshots.
     #[error("no snapshot found: create one with `weir kv snapshot TABLE PLACE`")]
     None,
-    /// There are some of these tables, and it is not known which is meant.
+    /// Snapshots exist only for these other tables.
     #[error("found snapshots of {}: choose one of these tables with --of", .0.join(", "))]
     OfOthers(Vec<String>),
-    /// This is the oldest.
+    /// All snapshots are newer than requested. Holds the oldest.
     #[error("no snapshot was taken at or before --until: the oldest is {}", .0.name())]
     TooNew(Snapshot),
 }
 
-/// The newest one that was not taken after `until_ms`. It is of the table `of`; without one, of the only table that has any, or else of
-/// the table that is to be `made`.
-pub fn newest(mut all: Vec<Snapshot>, of: Option<&str>, made: &str, until_ms: i64) -> Result<Snapshot, NoSnapshot> {
+/// Returns the newest snapshot taken at or before `until_ms`. The table is `source` if given, or else the only table
+/// that has snapshots, or else `target`, the table being restored.
+pub fn newest(
+    mut all: Vec<Snapshot>,
+    source: Option<&str>,
+    target: &str,
+    until_ms: i64,
+) -> Result<Snapshot, NoSnapshot> {
     let mut tables: Vec<_> = all.iter().map(|snapshot| snapshot.table.clone()).collect();
     tables.sort();
     tables.dedup();
-    let table = match (of, &tables[..]) {
+    let table = match (source, &tables[..]) {
         (_, []) => return Err(NoSnapshot::None),
         (Some(table), _) => table,
         (None, [only]) => only.as_str(),
-        (None, _) => made,
+        (None, _) => target,
     };
     all.retain(|snapshot| snapshot.table == table);
     let oldest = all.iter().min().cloned().ok_or(NoSnapshot::OfOthers(tables))?;
@@ -79,17 +86,17 @@ pub fn newest(mut all: Vec<Snapshot>, of: Option<&str>, made: &str, until_ms: i6
 mod tests {
     use super::*;
 
-    fn of(table: &str, taken_ms: i64) -> Snapshot {
+    fn snap(table: &str, taken_ms: i64) -> Snapshot {
         let table = table.to_owned();
         Snapshot { taken_ms, table }
     }
 
     #[test]
-    fn only_names_of_our_own_are_snapshots() {
-        let snapshot = of("my-users", 1_700_000_000_120);
+    fn parses_only_exact_snapshot_file_names() {
+        let snapshot = snap("my-users", 1_700_000_000_120);
         assert_eq!(snapshot.name(), "my-users-20231114T221320.120Z.parquet");
         assert_eq!(Snapshot::of_name(&snapshot.name()), Some(snapshot));
-        assert_eq!(Snapshot::of_name(&of("t", 1000).name()), Some(of("t", 1000)));
+        assert_eq!(Snapshot::of_name(&snap("t", 1000).name()), Some(snap("t", 1000)));
         for name in [
             "users.parquet",
             "users-2023.parquet",
@@ -101,21 +108,24 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_of_the_same_table_go_and_never_the_new_one() {
-        let all = vec![of("a", 3), of("a", 1), of("b", 0), of("a", 2), of("a", 9)];
-        assert_eq!(of("a", 9).replaces(all.clone(), 2), [of("a", 1), of("a", 2)]);
-        assert_eq!(of("a", 9).replaces(all.clone(), 4), []);
-        assert_eq!(of("a", 1).replaces(all, 1), [of("a", 2), of("a", 3), of("a", 9)]);
+    fn retention_deletes_oldest_of_same_table_but_never_new_one() {
+        let all = vec![snap("a", 3), snap("a", 1), snap("b", 0), snap("a", 2), snap("a", 9)];
+        assert_eq!(snap("a", 9).replaces(all.clone(), 2), [snap("a", 1), snap("a", 2)]);
+        assert_eq!(snap("a", 9).replaces(all.clone(), 4), []);
+        assert_eq!(
+            snap("a", 1).replaces(all, 1),
+            [snap("a", 2), snap("a", 3), snap("a", 9)]
+        );
     }
 
     #[test]
-    fn the_newest_is_chosen_where_the_table_is_clear() {
-        let both = || vec![of("a", 3), of("b", 7), of("a", 5)];
-        assert_eq!(newest(both(), None, "a", 9), Ok(of("a", 5)));
-        assert_eq!(newest(both(), Some("a"), "b", 4), Ok(of("a", 3)));
-        assert_eq!(newest(both(), Some("a"), "b", 2), Err(NoSnapshot::TooNew(of("a", 3))));
+    fn selects_newest_snapshot_if_table_is_unambiguous() {
+        let both = || vec![snap("a", 3), snap("b", 7), snap("a", 5)];
+        assert_eq!(newest(both(), None, "a", 9), Ok(snap("a", 5)));
+        assert_eq!(newest(both(), Some("a"), "b", 4), Ok(snap("a", 3)));
+        assert_eq!(newest(both(), Some("a"), "b", 2), Err(NoSnapshot::TooNew(snap("a", 3))));
         assert!(matches!(newest(both(), None, "c", 9), Err(NoSnapshot::OfOthers(tables)) if tables == ["a", "b"]));
-        assert_eq!(newest(vec![of("a", 3)], None, "c", 9), Ok(of("a", 3)));
+        assert_eq!(newest(vec![snap("a", 3)], None, "c", 9), Ok(snap("a", 3)));
         assert_eq!(newest(Vec::new(), None, "c", 9), Err(NoSnapshot::None));
     }
 }

@@ -1,6 +1,6 @@
-//! Records in, in their order; the latest of each key out, as often as they are needed.
+//! Buffers records on disk, and yields the latest record of each key, in any number of passes.
 //!
-//! They lie in a temporary file: `key's length u32 | value's length u32 | end i64, 0 for none | key | value`.
+//! Format of the temporary file: `key length u32 | value length u32 | expiry i64, 0 for none | key | value`.
 
 use std::path::Path;
 
@@ -8,58 +8,57 @@ use crate::Result;
 use crate::dedup::{Deduplicator, RowSet};
 use crate::scratch::{Block, Scratch};
 
-/// Records go to the disk when they have so many bytes: few enough to stay in a processor's cache.
+/// Buffered records are spilled to disk at this size, which fits in the CPU cache.
 const BLOCK_BYTES: usize = 256 << 10;
-/// The end of a row that stands for a deletion.
+/// The expiry value that marks a tombstone.
 const DELETED: i64 = -1;
 
 /// A row of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row<'a> {
-    /// Its key, as everybody sees it.
+    /// The key in its user-visible form.
     pub key: &'a [u8],
-    /// Its value.
     pub value: &'a [u8],
-    /// When it ends, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since 1970.
     pub expires: Option<i64>,
 }
 
 impl Row<'_> {
-    /// Whether it says that its key has no row any more. Only a spool [of changes](Spool::of_changes) gives such.
+    /// Whether this is a tombstone. Only a spool created with [`Spool::of_changes`] yields tombstones.
     pub fn is_deletion(&self) -> bool {
         self.expires == Some(DELETED)
     }
 }
 
-/// Takes records.
+/// Collects records in a temporary file.
 #[derive(Debug)]
 pub struct Spool {
     scratch: Scratch,
     blocks: Vec<Block>,
-    newest: Vec<u8>,
+    buffer: Vec<u8>,
     latest: Deduplicator,
     now_ms: i64,
     keeps_deletions: bool,
     missing: u64,
 }
 
-/// The rows that they have left.
+/// The latest row of each key in a finished [`Spool`].
 #[derive(Debug)]
 pub struct Rows {
     scratch: Scratch,
     blocks: Vec<Block>,
-    chosen: RowSet,
+    live: RowSet,
     /// See [`Spool::set_missing`].
     pub(crate) missing: u64,
 }
 
 impl Spool {
-    /// An empty one in this folder, for rows that have not ended at this time.
+    /// Creates an empty spool in `folder`. Rows that have expired at `now_ms` count as deleted.
     pub fn new(folder: &Path, now_ms: i64) -> Result<Self> {
         Ok(Spool {
             scratch: Scratch::new(folder)?,
             blocks: Vec::new(),
-            newest: Vec::new(),
+            buffer: Vec::new(),
             latest: Deduplicator::new(folder)?,
             now_ms: now_ms.max(0),
             keeps_deletions: false,
@@ -67,16 +66,16 @@ impl Spool {
         })
     }
 
-    /// The same, but a key that was deleted last is given, too: for who has its row from before.
+    /// Like [`Spool::new`], but also yields tombstones, for consumers that may have an earlier version of the row.
     pub fn of_changes(folder: &Path, now_ms: i64) -> Result<Self> {
         let mut spool = Spool::new(folder, now_ms)?;
         spool.keeps_deletions = true;
         Ok(spool)
     }
 
-    /// Its key has this row from now on; none, if it has ended. Says whether it has not.
+    /// Inserts or replaces a row. If it has expired, deletes the key instead and returns false.
     pub fn put(&mut self, row: Row<'_>) -> Result<bool> {
-        if row.expires.is_some_and(|end| end <= self.now_ms) {
+        if row.expires.is_some_and(|expiry| expiry <= self.now_ms) {
             return self.delete(row.key).map(|()| false);
         }
         self.push(row).map(|()| true)
@@ -84,19 +83,19 @@ impl Spool {
 
     fn push(&mut self, row: Row<'_>) -> Result<()> {
         self.latest.push(row.key, true)?;
-        // Nothing that gives rows has any of 4 GiB.
+        // No source produces keys or values of 4 GiB, so each length fits in 32 bits.
         let lengths = (row.value.len() as u64) << 32 | row.key.len() as u64;
-        self.newest.extend_from_slice(&lengths.to_le_bytes());
-        self.newest.extend_from_slice(&row.expires.unwrap_or(0).to_le_bytes());
-        self.newest.extend_from_slice(row.key);
-        self.newest.extend_from_slice(row.value);
-        if self.newest.len() >= BLOCK_BYTES {
-            self.blocks.push(self.scratch.take(&mut self.newest)?);
+        self.buffer.extend_from_slice(&lengths.to_le_bytes());
+        self.buffer.extend_from_slice(&row.expires.unwrap_or(0).to_le_bytes());
+        self.buffer.extend_from_slice(row.key);
+        self.buffer.extend_from_slice(row.value);
+        if self.buffer.len() >= BLOCK_BYTES {
+            self.blocks.push(self.scratch.spill(&mut self.buffer)?);
         }
         Ok(())
     }
 
-    /// This key has no row from now on.
+    /// Deletes the row with this key.
     pub fn delete(&mut self, key: &[u8]) -> Result<()> {
         let (value, expires) = (&[][..], Some(DELETED));
         match self.keeps_deletions {
@@ -110,37 +109,36 @@ impl Spool {
         self.missing = keys;
     }
 
-    /// There are no more records.
+    /// Ends the input and returns the deduplicated rows.
     pub fn finish(mut self) -> Result<Rows> {
-        self.blocks.push(self.scratch.take(&mut self.newest)?);
+        self.blocks.push(self.scratch.spill(&mut self.buffer)?);
         Ok(Rows {
             scratch: self.scratch,
             blocks: self.blocks,
-            chosen: self.latest.finish()?,
+            live: self.latest.finish()?,
             missing: self.missing,
         })
     }
 }
 
 impl Rows {
-    /// How many there are.
     pub fn count(&self) -> u64 {
-        self.chosen.count()
+        self.live.count()
     }
 
-    /// Shows each, in the order in which they came.
-    pub fn each(&mut self, mut take: impl FnMut(Row<'_>) -> Result<()>) -> Result<()> {
-        self.retain(|row| take(row).map(|()| true))
+    /// Visits each row in insertion order.
+    pub fn each(&mut self, mut visit: impl FnMut(Row<'_>) -> Result<()>) -> Result<()> {
+        self.retain(|row| visit(row).map(|()| true))
     }
 
-    /// The same; those that are not to stay are none from then on.
-    pub(crate) fn retain(&mut self, mut stays: impl FnMut(Row<'_>) -> Result<bool>) -> Result<()> {
-        let (mut number, mut room) = (0, Vec::new());
+    /// Like [`Rows::each`], but drops the rows for which `keep` returns false.
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(Row<'_>) -> Result<bool>) -> Result<()> {
+        let (mut number, mut buffer) = (0, Vec::new());
         for block in &self.blocks {
-            let mut bytes = self.scratch.read(*block, &mut room)?;
-            while let Some((row, rest)) = first(bytes) {
-                if self.chosen.has(number) && !stays(row)? {
-                    self.chosen.remove(number);
+            let mut bytes = self.scratch.read(*block, &mut buffer)?;
+            while let Some((row, rest)) = decode_row(bytes) {
+                if self.live.contains(number) && !keep(row)? {
+                    self.live.remove(number);
                 }
                 (bytes, number) = (rest, number + 1);
             }
@@ -149,13 +147,13 @@ impl Rows {
     }
 }
 
-/// The first row of a block, and what is behind it.
-fn first(bytes: &[u8]) -> Option<(Row<'_>, &[u8])> {
+/// Decodes the first row of `bytes`, and returns it with the remaining bytes.
+fn decode_row(bytes: &[u8]) -> Option<(Row<'_>, &[u8])> {
     let (lengths, bytes) = bytes.split_first_chunk()?;
-    let (end, bytes) = bytes.split_first_chunk()?;
+    let (expiry, bytes) = bytes.split_first_chunk()?;
     let lengths = u64::from_le_bytes(*lengths);
     let (key, bytes) = bytes.split_at_checked(lengths as u32 as usize)?;
     let (value, rest) = bytes.split_at_checked((lengths >> 32) as usize)?;
-    let expires = Some(i64::from_le_bytes(*end)).filter(|end| *end != 0);
+    let expires = Some(i64::from_le_bytes(*expiry)).filter(|expiry| *expiry != 0);
     Some((Row { key, value, expires }, rest))
 }

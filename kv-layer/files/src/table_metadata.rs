@@ -4,24 +4,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::Settings;
 
-/// A table, and the moment of it that a file has.
+/// The source table of an export, and the point in time that the export captures.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Origin {
-    /// The table's name.
     pub table: String,
-    /// The id of its topic, which one that is made anew does not have.
+    /// The topic id, which changes if the topic is recreated.
     pub topic_id: String,
-    /// When the offsets were asked for, in milliseconds since 1970.
+    /// When the offsets were fetched, in milliseconds since 1970.
     pub taken_ms: i64,
-    /// For each partition, the offset of the first record that does not count.
+    /// The exclusive end offset of each partition.
     pub offsets: Vec<i64>,
-    /// What was set on its topic.
+    /// The topic's config overrides.
     pub settings: Settings,
 }
 
 impl Origin {
-    /// How many partitions it has.
+    /// The source table's partition count.
     pub fn partitions(&self) -> i32 {
         i32::try_from(self.offsets.len()).unwrap_or(i32::MAX).max(1)
     }

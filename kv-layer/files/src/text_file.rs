@@ -9,7 +9,7 @@ use crate::charset::Transcoder;
 use crate::text_encoding::{Beginning, Encoding, TextReader};
 use crate::{Charset, Error, Result};
 
-/// This many bytes are compared with the declared charset.
+/// Size of the sample that is checked against the declared charset.
 const SAMPLE_BYTES: u64 = 256 << 10;
 
 /// A file and its charset.
@@ -29,39 +29,39 @@ impl<'f> TextFile<'f> {
         file.take(SAMPLE_BYTES).read_to_end(&mut sample)?;
         let beginning = Beginning::of(&sample);
         let is_utf_16 = declared.is_some_and(|it| it.0 == UTF_16LE || it.0 == UTF_16BE);
-        let refused = |problem: &str| Err(Error::File(problem.to_owned()));
+        let reject = |problem: &str| Err(Error::File(problem.to_owned()));
         let charset = match (beginning.encoding, is_utf_16) {
             _ if beginning.mark > 0 => declared,
             (Encoding::Utf16Le, true) => Some(Charset(UTF_16LE)),
             (Encoding::Utf16Be, true) => Some(Charset(UTF_16BE)),
             (Encoding::Utf16Le | Encoding::Utf16Be, false) => {
-                return refused("the file looks like UTF-16 without a byte-order mark: use --encoding utf-16");
+                return reject("the file looks like UTF-16 without a byte-order mark: use --encoding utf-16");
             }
             // In UTF-16, every separator and line break has a zero byte.
             (Encoding::Plain, true) if !sample.is_empty() && !sample.contains(&0) => {
-                return refused("the file is not UTF-16: correct or omit --encoding");
+                return reject("the file is not UTF-16: correct or omit --encoding");
             }
             (Encoding::Plain, _) => declared,
         };
         // The sample may end within a character.
         let is_utf_8 = str::from_utf8(&sample).map_or_else(|error| error.error_len().is_none(), |_| true);
         let has_multibyte = sample.utf8_chunks().any(|chunk| !chunk.valid().is_ascii());
-        let doubted = charset.filter(|it| it.0 != UTF_8 && beginning.mark == 0 && is_utf_8 && has_multibyte);
-        let warning = doubted.map(|it| {
+        let suspect = charset.filter(|it| it.0 != UTF_8 && beginning.mark == 0 && is_utf_8 && has_multibyte);
+        let warning = suspect.map(|it| {
             let name = it.0.name();
             format!("the file looks like UTF-8, but was read as {name}; if its text is garbled, omit --encoding")
         });
         Ok(TextFile { file, charset, warning })
     }
 
-    /// The text from its beginning.
+    /// Rewinds the file and returns a decoding reader.
     pub(crate) fn text(&self) -> io::Result<Box<dyn Read + 'f>> {
         let mut file = self.file;
         file.rewind()?;
         Ok(self.decode(file))
     }
 
-    /// The text of a stream that has the same bytes as the file.
+    /// Decodes another stream with this file's charset.
     pub(crate) fn decode<'s>(&self, source: impl Read + 's) -> Box<dyn Read + 's> {
         match self.charset {
             Some(charset) => Box::new(Transcoder::new(source, charset)),

@@ -1,7 +1,7 @@
-//! From the log to the table: committed records are read from where the table ends, and committed a file at a time.
+//! Reads committed records from the table's checkpoint onwards, and commits them one data file at a time.
 //!
-//! Invariant: a commit rests on the version of the table that its offsets were taken from. Who loses to another writer forgets what
-//! it has read, and begins where that one has ended.
+//! Invariant: a commit is based on the table version that its start offsets came from. A writer that loses a commit
+//! race discards what it has read, and resumes from the winner's checkpoint.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -17,27 +17,27 @@ use crate::table::{Commit, Table};
 use crate::values::{Decoder, Values};
 use crate::{Catalog, Error, Result};
 
-/// So many commits in a row may be lost to others who bring the table no further.
-const MAX_LOST: usize = 20;
+/// Maximum consecutive commit conflicts with writers that do not advance the checkpoint.
+const MAX_CONFLICTS: usize = 20;
 
 /// How a table is written.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Which values have fields.
+    /// Which record values are decoded into fields.
     pub values: Values,
-    /// Columns whose types are not left to the values.
+    /// Columns with explicit types, instead of inferred ones.
     pub columns: Vec<Declared>,
-    /// So many snapshots stay.
+    /// Number of snapshots to retain.
     pub keep: NonZeroUsize,
-    /// Records of so many bytes make a file and a commit.
+    /// A data file is written and committed after this many bytes of records.
     pub commit_bytes: usize,
-    /// Whether to go on where records have left the log before the table had them.
+    /// Whether to continue if records were deleted from the log before they were exported.
     pub accepts_gaps: bool,
-    /// Who is told of each commit.
+    /// The REST catalog to update after each commit.
     pub catalog: Option<Catalog>,
 }
 
-/// What a user is to know.
+/// Progress to report to the user.
 #[derive(Debug)]
 pub enum Event {
     /// A commit was made.
@@ -46,18 +46,18 @@ pub enum Event {
     Gap(String),
 }
 
-/// A commit.
+/// Statistics of one commit.
 #[derive(Debug)]
 pub struct Appended {
-    /// The table's version that it has made.
+    /// The table version that the commit created.
     pub version: u64,
-    /// Its records.
+    /// Number of records appended.
     pub records: u64,
-    /// Those with a field that stands in `_rest`.
+    /// Number of records with a field stored in `_rest`.
     pub misfits: u64,
-    /// Those whose value has no fields.
+    /// Number of records whose value could not be decoded into fields.
     pub opaque: u64,
-    /// The columns that it has added, each with its type.
+    /// The added columns, each with its type.
     pub columns: Vec<String>,
 }
 
@@ -66,73 +66,77 @@ pub struct Appended {
 pub struct Appender {
     cluster: Arc<Cluster>,
     topic: String,
-    place: Location,
+    location: Location,
     options: Options,
     decoder: Decoder,
 }
 
 impl Appender {
-    /// Nothing is asked or made yet.
-    pub fn new(cluster: Arc<Cluster>, topic: &str, place: Location, options: Options) -> Self {
+    /// Does no I/O.
+    pub fn new(cluster: Arc<Cluster>, topic: &str, location: Location, options: Options) -> Self {
         Appender {
             cluster,
             topic: topic.to_owned(),
-            place,
+            location,
             decoder: Decoder::new(options.values),
             options,
         }
     }
 
-    /// Returns when the table has all that was committed to the topic before the call, with the address of its metadata. The table is
-    /// made if there is none. It may be broken off at any moment.
-    pub async fn catch_up(&mut self, mut tell: impl FnMut(Event)) -> Result<String> {
+    /// Exports all records that were committed before the call, and returns the location of the table's metadata.
+    /// Creates the table if it is missing. Safe to cancel at any point.
+    pub async fn catch_up(&mut self, mut report: impl FnMut(Event)) -> Result<String> {
         let (mut goal, mut before, mut lost) = (None, Vec::new(), 0);
-        while lost < MAX_LOST {
-            // The table first: then no other writer can have brought it beyond these ends.
-            let mut table = Table::open(self.place.clone(), self.options.keep).await?;
+        while lost < MAX_CONFLICTS {
+            // Open the table before fetching the end offsets, so that its checkpoint cannot be ahead of them.
+            let mut table = Table::open(self.location.clone(), self.options.keep).await?;
             let topic = self.cluster.topic(&self.topic).await?;
-            let begins = Checkpoint {
+            let earliest = Checkpoint {
                 topic: topic.name.clone(),
                 topic_id: topic.log_id(),
                 offsets: offsets(&self.cluster, &topic, OffsetSpec::Earliest).await?,
             };
             let ends = offsets(&self.cluster, &topic, OffsetSpec::Latest).await?;
-            self.decoder.age();
-            let mut had = table.checkpoint()?;
-            if let Some(had) = had.as_mut().filter(|had| topic.has_log_id(&had.topic_id)) {
-                if let Some(lost) = self.cluster.lost_records(&topic, &had.topic_id, &had.offsets).await? {
+            self.decoder.mark_stale();
+            let mut stored = table.checkpoint()?;
+            if let Some(stored) = stored.as_mut().filter(|stored| topic.has_log_id(&stored.topic_id)) {
+                if let Some(lost) = self
+                    .cluster
+                    .lost_records(&topic, &stored.topic_id, &stored.offsets)
+                    .await?
+                {
                     let advice = "roll the table back to an earlier snapshot, or use another location";
                     bail!("{lost}\n  {advice}");
                 }
-                had.topic_id.clone_from(&begins.topic_id);
+                stored.topic_id.clone_from(&earliest.topic_id);
             }
-            let start = had.as_ref().unwrap_or(&begins);
-            let (offsets, gaps) = start.resume(&begins, &ends, self.options.accepts_gaps)?;
+            let start = stored.as_ref().unwrap_or(&earliest);
+            let (offsets, gaps) = start.resume(&earliest, &ends, self.options.accepts_gaps)?;
             table.schema()?.declare(&self.options.columns)?;
             self.publish(&table).await?;
             let goal = goal.get_or_insert_with(|| ends.clone());
-            let is_there = offsets.iter().zip(goal.iter()).all(|(next, end)| next >= end);
-            if is_there && had.is_some() && gaps.is_empty() {
-                return Ok(table.address());
+            let is_caught_up = offsets.iter().zip(goal.iter()).all(|(next, end)| next >= end);
+            if is_caught_up && stored.is_some() && gaps.is_empty() {
+                return Ok(table.metadata_location());
             }
-            gaps.into_iter().map(Event::Gap).for_each(&mut tell);
+            gaps.into_iter().map(Event::Gap).for_each(&mut report);
             lost = if offsets == before { lost + 1 } else { 0 };
             before.clone_from(&offsets);
-            let checkpoint = Checkpoint { offsets, ..begins };
-            if self.append(&mut table, checkpoint, ends, &mut tell).await? {
-                return Ok(table.address());
+            let checkpoint = Checkpoint { offsets, ..earliest };
+            if self.append(&mut table, checkpoint, ends, &mut report).await? {
+                return Ok(table.metadata_location());
             }
         }
         Err(Error::Contended(lost))
     }
 
-    /// Whether it has come to the ends; if not, another writer was in between.
+    /// Appends records up to `ends`. Returns false if another writer committed first.
     async fn append(
         &mut self,
         table: &mut Table,
         mut checkpoint: Checkpoint,
         ends: Vec<i64>,
-        tell: &mut impl FnMut(Event),
+        report: &mut impl FnMut(Event),
     ) -> Result<bool> {
         let mut consumer = consume(&self.cluster, &self.topic, &checkpoint.offsets, &ends);
         let (mut rows, mut bytes) = (Vec::new(), 0);
@@ -141,7 +145,10 @@ impl Appender {
             for (record, _) in chunk.decoded.records {
                 if bytes >= self.options.commit_bytes {
                     bytes = 0;
-                    if !self.commit(table, std::mem::take(&mut rows), &checkpoint, tell).await? {
+                    if !self
+                        .commit(table, std::mem::take(&mut rows), &checkpoint, report)
+                        .await?
+                    {
                         return Ok(false);
                     }
                 }
@@ -159,9 +166,9 @@ impl Appender {
                 rows.push(row);
             }
         }
-        // Behind the last records may lie markers, and what was aborted.
+        // Skip any transaction markers and aborted records after the last record.
         checkpoint.offsets = ends;
-        self.commit(table, rows, &checkpoint, tell).await
+        self.commit(table, rows, &checkpoint, report).await
     }
 
     async fn commit(
@@ -169,9 +176,9 @@ impl Appender {
         table: &mut Table,
         rows: Vec<Row>,
         checkpoint: &Checkpoint,
-        tell: &mut impl FnMut(Event),
+        report: &mut impl FnMut(Event),
     ) -> Result<bool> {
-        // Records are fetched by the topic's name.
+        // Records are fetched by topic name, so check that the topic was not recreated.
         if !self.cluster.topic(&self.topic).await?.has_log_id(&checkpoint.topic_id) {
             let topic = &self.topic;
             bail!("topic {topic} was deleted and recreated during the export");
@@ -185,8 +192,8 @@ impl Appender {
         let appended = Appended {
             version: table.version() + 1,
             records: file.records,
-            misfits: file.misfits,
-            opaque: file.opaque,
+            misfits: file.rows_with_rest,
+            opaque: file.opaque_rows,
             columns: schema.added_since(known),
         };
         let commit = Commit {
@@ -197,18 +204,18 @@ impl Appender {
         };
         let is_newest = table.commit(&commit).await?;
         if is_newest {
-            tell(Event::Appended(appended));
+            report(Event::Appended(appended));
             self.publish(table).await?;
-            table.tidy().await?;
+            table.clean_up().await?;
         }
         Ok(is_newest)
     }
 
-    /// Leads readers to this version.
+    /// Points the version hint and the catalog at the current version.
     async fn publish(&self, table: &Table) -> Result<()> {
-        table.announce().await?;
+        table.update_hint().await?;
         match &self.options.catalog {
-            Some(catalog) => catalog.follow(table).await,
+            Some(catalog) => catalog.sync(table).await,
             None => Ok(()),
         }
     }
@@ -221,14 +228,14 @@ pub(crate) fn consume(cluster: &Arc<Cluster>, topic: &str, starts: &[i64], ends:
     Consumer::start(cluster.clone(), positions.collect(), FetchOptions::default())
 }
 
-/// The beginning or the committed end of each partition.
+/// The log start offset or the last stable offset of each partition.
 pub(crate) async fn offsets(
     cluster: &Cluster,
     topic: &Topic,
     spec: OffsetSpec,
 ) -> std::result::Result<Vec<i64>, ClientError> {
     let partitions = topic.partitions.iter();
-    let asked: Vec<_> = partitions.map(|it| ((topic.name.clone(), it.index), spec)).collect();
-    let found = cluster.offsets(&asked, true).await?;
+    let requests: Vec<_> = partitions.map(|it| ((topic.name.clone(), it.index), spec)).collect();
+    let found = cluster.offsets(&requests, true).await?;
     Ok(found.into_values().map(|offset| offset.unwrap_or(0)).collect())
 }

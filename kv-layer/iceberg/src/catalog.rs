@@ -1,6 +1,7 @@
-//! A catalog that speaks Iceberg's REST protocol, and is kept up with a table.
+//! Keeps an Iceberg REST catalog in sync with a table.
 //!
-//! Invariant: the table's own files decide. The catalog gets each commit after it has happened, and before anything is deleted.
+//! Invariant: the table's own metadata files are authoritative. The catalog is updated after each commit, and before
+//! any file is deleted.
 
 use std::path::PathBuf;
 
@@ -14,28 +15,28 @@ use serde_json::{Value, json};
 use crate::table::Table;
 use crate::{Error, Result};
 
-/// So often the catalog is looked at and changed for one version, where others change it too.
-const MAX_TURNS: usize = 10;
-/// The most bytes of an answer, and the most letters that are told of a refusal.
-const MAX_ANSWER_BYTES: usize = 256 << 20;
-const MAX_TOLD: usize = 500;
+/// Maximum attempts to update the catalog to one version, if concurrent updates conflict.
+const MAX_ATTEMPTS: usize = 10;
+/// Limits on the size of a response, and on the length of an error message quoted from it.
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+const MAX_ERROR_CHARS: usize = 500;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
-/// A table's name in a catalog.
+/// A client for one table in a REST catalog.
 #[derive(Debug, Clone)]
 pub struct Catalog {
     client: HttpClient,
     url: String,
     namespace: Vec<String>,
     name: String,
-    /// Which of the catalog's warehouses, where it has several.
+    /// The warehouse to use, if the catalog has several.
     pub warehouse: Option<String>,
     /// A file with the bearer token. It is read for each request, so the token can be renewed.
     pub token_file: Option<PathBuf>,
 }
 
 impl Catalog {
-    /// For `NAMESPACE.TABLE` at this address. Nothing is asked yet.
+    /// `name` must be `NAMESPACE.TABLE`. Sends no request.
     pub fn new(url: &str, name: &str) -> Result<Self> {
         let mut namespace: Vec<_> = name.split('.').map(str::to_owned).collect();
         let is_name = namespace.len() > 1 && !namespace.iter().any(String::is_empty);
@@ -57,43 +58,43 @@ impl Catalog {
         })
     }
 
-    /// Returns when the catalog has this version or a later one. The table is registered if it is not.
-    pub(crate) async fn follow(&self, table: &Table) -> Result<()> {
+    /// Updates the catalog to at least the table's version, registering the table if needed.
+    pub(crate) async fn sync(&self, table: &Table) -> Result<()> {
         let namespaces = self.namespaces().await?;
         let namespace = format!("{namespaces}/{}", escaped(&self.namespace.join("\u{1f}")));
         let path = format!("{namespace}/tables/{}", escaped(&self.name));
-        for _ in 0..MAX_TURNS {
-            let found = self.ask(&path, None, &[StatusCode::NOT_FOUND]).await?;
+        for _ in 0..MAX_ATTEMPTS {
+            let found = self.send(&path, None, &[StatusCode::NOT_FOUND]).await?;
             let (path, change) = match found {
                 None if table.version() == 0 => return Ok(()),
                 None => {
-                    // Who may not make one may still write into one that is there.
-                    let borne = [StatusCode::CONFLICT, StatusCode::FORBIDDEN];
-                    self.ask(&namespaces, Some(json!({"namespace": self.namespace})), &borne)
+                    // A user who may not create namespaces may still have write access to an existing one.
+                    let tolerated = [StatusCode::CONFLICT, StatusCode::FORBIDDEN];
+                    self.send(&namespaces, Some(json!({"namespace": self.namespace})), &tolerated)
                         .await?;
-                    let register = json!({"name": self.name, "metadata-location": table.address()});
+                    let register = json!({"name": self.name, "metadata-location": table.metadata_location()});
                     (format!("{namespace}/register"), register)
                 }
-                Some(mut found) => match table.changes_of(found["metadata"].take())? {
+                Some(mut found) => match table.catalog_update(found["metadata"].take())? {
                     Some(changes) => (path.clone(), changes),
                     None => return Ok(()),
                 },
             };
-            self.ask(&path, Some(change), &[StatusCode::CONFLICT]).await?;
+            self.send(&path, Some(change), &[StatusCode::CONFLICT]).await?;
         }
         Err(Error::Catalog(format!(
-            "the table is still out of date after {MAX_TURNS} attempts"
+            "the table is still out of date after {MAX_ATTEMPTS} attempts"
         )))
     }
 
-    /// The path of the namespaces, which the catalog may want a prefix in.
+    /// Returns the path of the namespaces endpoint, with the prefix from the catalog's config.
     async fn namespaces(&self) -> Result<String> {
         let query = self
             .warehouse
             .as_deref()
             .map(|it| format!("?warehouse={}", escaped(it)));
         let config = self
-            .ask(&format!("config{}", query.unwrap_or_default()), None, &[])
+            .send(&format!("config{}", query.unwrap_or_default()), None, &[])
             .await?;
         let config = config.unwrap_or_default();
         let prefix = ["overrides", "defaults"]
@@ -105,36 +106,40 @@ impl Catalog {
         })
     }
 
-    /// Posts a body, or else gets. Nothing for a refusal that is borne.
-    async fn ask(&self, path: &str, body: Option<Value>, borne: &[StatusCode]) -> Result<Option<Value>> {
+    /// Sends a POST if there is a body, otherwise a GET. Returns `None` if the status is in `tolerated`.
+    async fn send(&self, path: &str, body: Option<Value>, tolerated: &[StatusCode]) -> Result<Option<Value>> {
         let url = format!("{}/v1/{path}", self.url);
-        let failed = |why: &dyn std::fmt::Display| Error::Catalog(format!("{url}: {why}"));
+        let failed = |reason: &dyn std::fmt::Display| Error::Catalog(format!("{url}: {reason}"));
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let mut request = Request::builder().method(method).uri(&url);
         request = request.header(header::CONTENT_TYPE, "application/json");
         if let Some(file) = &self.token_file {
-            let unread = |problem| Error::Catalog(format!("cannot read {}: {problem}", file.display()));
-            let token = std::fs::read_to_string(file).map_err(unread)?;
+            let read_error = |problem| Error::Catalog(format!("cannot read {}: {problem}", file.display()));
+            let token = std::fs::read_to_string(file).map_err(read_error)?;
             request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.trim()));
         }
         let request = request.body(body.map(|it| it.to_string()).unwrap_or_default().into());
-        let answer = self.client.execute(request.map_err(|problem| failed(&problem))?).await;
-        let answer = answer.map_err(|problem| failed(&deepest(&problem)))?;
-        let (status, mut pieces, mut bytes) = (answer.status(), answer.into_body().bytes_stream(), Vec::new());
+        let response = self.client.execute(request.map_err(|problem| failed(&problem))?).await;
+        let response = response.map_err(|problem| failed(&root_cause(&problem)))?;
+        let (status, mut pieces, mut bytes) = (response.status(), response.into_body().bytes_stream(), Vec::new());
         while let Some(piece) = pieces.try_next().await.map_err(|problem| failed(&problem))? {
             bytes.extend_from_slice(&piece);
-            if bytes.len() > MAX_ANSWER_BYTES {
-                return Err(failed(&format!("the response exceeds {MAX_ANSWER_BYTES} bytes")));
+            if bytes.len() > MAX_RESPONSE_BYTES {
+                return Err(failed(&format!("the response exceeds {MAX_RESPONSE_BYTES} bytes")));
             }
         }
         match serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object) {
-            _ if borne.contains(&status) => Ok(None),
-            Some(answer) if status.is_success() => Ok(Some(answer)),
-            answer => {
-                let message = answer.as_ref().and_then(|it| it["error"]["message"].as_str());
+            _ if tolerated.contains(&status) => Ok(None),
+            Some(response) if status.is_success() => Ok(Some(response)),
+            response => {
+                let message = response.as_ref().and_then(|it| it["error"]["message"].as_str());
                 let message = message.unwrap_or("not an Iceberg REST catalog response");
-                let told: String = message.chars().filter(|it| !it.is_control()).take(MAX_TOLD).collect();
-                Err(failed(&format!("{status}: {told}")))
+                let excerpt: String = message
+                    .chars()
+                    .filter(|it| !it.is_control())
+                    .take(MAX_ERROR_CHARS)
+                    .collect();
+                Err(failed(&format!("{status}: {excerpt}")))
             }
         }
     }
@@ -144,7 +149,6 @@ fn escaped(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// The cause that says most.
-fn deepest(problem: &(dyn std::error::Error + 'static)) -> String {
-    problem.source().map_or_else(|| problem.to_string(), deepest)
+fn root_cause(problem: &(dyn std::error::Error + 'static)) -> String {
+    problem.source().map_or_else(|| problem.to_string(), root_cause)
 }

@@ -17,20 +17,20 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// What a snapshot's summary says, or a table's properties.
-    pub(crate) fn of(notes: &BTreeMap<String, String>) -> Result<Option<Self>> {
-        let (Some(topic), Some(topic_id), Some(offsets)) = (notes.get(TOPIC), notes.get(TOPIC_ID), notes.get(OFFSETS))
+    /// Parses a checkpoint from a snapshot summary or table properties.
+    pub(crate) fn from_properties(props: &BTreeMap<String, String>) -> Result<Option<Self>> {
+        let (Some(topic), Some(topic_id), Some(offsets)) = (props.get(TOPIC), props.get(TOPIC_ID), props.get(OFFSETS))
         else {
             return Ok(None);
         };
         Ok(Some(Checkpoint {
             topic: topic.clone(),
             topic_id: topic_id.clone(),
-            offsets: serde_json::from_str(offsets).map_err(|problem| Error::damaged(OFFSETS, problem))?,
+            offsets: serde_json::from_str(offsets).map_err(|problem| Error::corrupt(OFFSETS, problem))?,
         }))
     }
 
-    pub(crate) fn notes(&self) -> [(String, String); 3] {
+    pub(crate) fn to_properties(&self) -> [(String, String); 3] {
         [
             (TOPIC.to_owned(), self.topic.clone()),
             (TOPIC_ID.to_owned(), self.topic_id.clone()),
@@ -38,22 +38,22 @@ impl Checkpoint {
         ]
     }
 
-    /// Where a table that has come so far goes on in a log with these beginnings and ends. With it the offsets that it misses for
-    /// good, in words: those are an error unless they are accepted.
+    /// Returns the offsets to resume from, given the log's start and end offsets, and a description of each range that
+    /// was deleted before it was exported. Such gaps are an error unless `accepts_gaps` is set.
     pub(crate) fn resume(
         &self,
-        begins: &Checkpoint,
+        earliest: &Checkpoint,
         ends: &[i64],
         accepts_gaps: bool,
     ) -> Result<(Vec<i64>, Vec<String>)> {
-        let topic = &begins.topic;
+        let topic = &earliest.topic;
         if self.topic != *topic {
             bail!(
                 "the table contains records of topic {}, not of {topic}\n  use another location",
                 self.topic
             );
         }
-        if self.topic_id != begins.topic_id {
+        if self.topic_id != earliest.topic_id {
             bail!(
                 "the table contains records of a different topic {topic}, with ID {}: the topic was recreated, or this is \
                  another cluster\n  use another location",
@@ -65,7 +65,7 @@ impl Checkpoint {
         offsets.resize(offsets.len().max(ends.len()), 0);
         let mut gaps = Vec::new();
         for (partition, next) in offsets.iter_mut().enumerate() {
-            let (begin, end) = (begins.offsets.get(partition), ends.get(partition));
+            let (begin, end) = (earliest.offsets.get(partition), ends.get(partition));
             let Some((&begin, _)) = begin.zip(end).filter(|(_, end)| **end >= *next) else {
                 bail!(
                     "the table contains {topic}-{partition} up to offset {next}, but the log ends earlier: it has lost records, \
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_goes_on_only_where_nothing_is_missed_unsaid() {
+    fn resume_rejects_truncated_log_and_unaccepted_gaps() {
         let resume = |begins: &[i64], ends: &[i64], accepts| at(&[5]).resume(&at(begins), ends, accepts);
         assert_eq!(resume(&[5, 0], &[5, 3], false).unwrap(), (vec![5, 0], vec![]));
         let refusal = |begins, ends| resume(begins, ends, false).unwrap_err().to_string();

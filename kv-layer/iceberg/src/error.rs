@@ -1,54 +1,48 @@
-//! Why nothing more is appended.
+//! Errors of an Iceberg export.
 
 use std::fmt::Display;
 
 use client::ClientError;
 use objects::object_store;
 
-/// What has a result here.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why nothing more is appended. What was committed before stays.
+/// Why an export stopped. Earlier commits are unaffected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The cluster has not answered, or has refused.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Cluster(#[from] ClientError),
-    /// The same, about the registry's topic.
+    /// Reading the schema registry's topic failed.
     #[error(
         "a value refers to a schema, but the schema registry's topic cannot be read (--values json does not need it): {0}"
     )]
     Registry(ClientError),
-    /// The folder or the object store has failed.
+    /// Accessing the directory or object store failed.
     #[error("cannot read or write the table: {}", objects::describe(.0))]
     Store(#[from] object_store::Error),
-    /// The catalog has not answered, or has refused.
+    /// A request to the catalog failed.
     #[error("cannot update the catalog: {0}")]
     Catalog(String),
-    /// Others were always faster.
+    /// Too many consecutive commits conflicted with other writers.
     #[error("{0} consecutive commits conflicted with other writers: retry when they have finished")]
     Contended(usize),
-    /// A file of the table is not what the format says.
+    /// A file of the table is corrupt.
     #[error("cannot read {file} of the table: {reason}")]
-    Damaged {
-        /// Its name.
-        file: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// Table and topic do not go together, and what to do.
+    Damaged { file: String, reason: String },
+    /// The table, topic or options are incompatible. The message says what to do.
     #[error("{0}")]
     Refused(String),
-    /// The library has not taken the rows.
+    /// Encoding a Parquet file failed.
     #[error("cannot write a Parquet file: {0}")]
     Parquet(#[from] parquet::errors::ParquetError),
-    /// The library has not taken a manifest.
+    /// Encoding a manifest failed.
     #[error("cannot write a manifest: {0}")]
     Avro(#[from] apache_avro::Error),
 }
 
 impl Error {
-    /// Whether the same may succeed later, with nobody's help.
+    /// Whether the error is transient, so that a retry may succeed.
     pub fn may_pass(&self) -> bool {
         matches!(
             self,
@@ -56,7 +50,7 @@ impl Error {
         )
     }
 
-    pub(crate) fn damaged(file: &str, reason: impl Display) -> Self {
+    pub(crate) fn corrupt(file: &str, reason: impl Display) -> Self {
         Error::Damaged {
             file: file.to_owned(),
             reason: reason.to_string(),

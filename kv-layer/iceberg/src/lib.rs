@@ -1,9 +1,10 @@
-//! A topic's records as an Apache Iceberg table, in version 2 of its format.
+//! Exports a topic's records to an Apache Iceberg table (format version 2).
 //!
-//! An [`Appender`] reads the topic. `rows` makes a Parquet file of its records, with columns for their fields; `table` commits that.
+//! An [`Appender`] reads the topic. `rows` writes its records to a Parquet file with a column per field, and `table`
+//! commits that file.
 //!
-//! Invariant: a snapshot has each committed record before the offsets that it names once, and no other. Both become visible by the
-//! making of one file, which fails where that file is there already.
+//! Invariant: a snapshot contains exactly the committed records below its checkpoint offsets, each once. Data and
+//! offsets become visible together through the creation of one metadata file, which fails if that file already exists.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! From a record's value to the JSON that its fields are taken from.
+//! Decodes record values to JSON, from which the columns are filled.
 
 use std::sync::Arc;
 
@@ -10,27 +10,26 @@ use schemas::registry::{self, SchemaCache, State, ValueError};
 use crate::append::{consume, offsets};
 use crate::{Error, Result};
 
-/// The topic that a schema registry keeps all in.
-const REGISTRY: &str = "_schemas";
+const SCHEMAS_TOPIC: &str = "_schemas";
 
-/// Which values have fields.
+/// Which record values are decoded into fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Values {
-    /// JSON objects, and those that name a schema of the registry.
+    /// JSON objects, and values encoded with a schema from the registry.
     Any,
-    /// JSON objects.
+    /// Only JSON objects.
     Json,
-    /// None.
+    /// No values are decoded.
     Bytes,
 }
 
-/// Reads values. The registry is asked only for a value that names a schema which is not known yet.
+/// Decodes values. Reloads the registry's topic only when a value has an unknown schema id.
 #[derive(Debug)]
 pub(crate) struct Decoder {
     values: Values,
     state: State,
-    parsed: SchemaCache,
-    /// Whether the state has all that was registered before the records that are being read were written.
+    cache: SchemaCache,
+    /// Whether `state` includes every schema that was registered before the current records were written.
     is_current: bool,
 }
 
@@ -39,25 +38,25 @@ impl Decoder {
         Decoder {
             values,
             state: State::default(),
-            parsed: SchemaCache::default(),
+            cache: SchemaCache::default(),
             is_current: false,
         }
     }
 
-    /// Newer records come than so far.
-    pub(crate) fn age(&mut self) {
+    /// Call before reading newer records, which may use newly registered schemas.
+    pub(crate) fn mark_stale(&mut self) {
         self.is_current = false;
     }
 
-    /// What may be a JSON object.
+    /// Returns the value as unvalidated JSON, or `None` if it is not decoded.
     pub(crate) async fn json_of(&mut self, cluster: &Arc<Cluster>, value: &Bytes) -> Result<Option<Bytes>> {
         if self.values != Values::Any || schemas::framed(value).is_none() {
             return Ok((self.values != Values::Bytes).then(|| value.clone()));
         }
         loop {
-            match registry::Values::new(&self.state, &self.parsed, value.len()).json_of(value) {
+            match registry::Values::new(&self.state, &self.cache, value.len()).json_of(value) {
                 Err(ValueError::Unknown { .. }) if !self.is_current => {
-                    self.state = registered(cluster).await.map_err(Error::Registry)?;
+                    self.state = load_registry(cluster).await.map_err(Error::Registry)?;
                     self.is_current = true;
                 }
                 json => return Ok(json.ok().map(Bytes::from)),
@@ -66,15 +65,15 @@ impl Decoder {
     }
 }
 
-async fn registered(cluster: &Arc<Cluster>) -> std::result::Result<State, ClientError> {
+async fn load_registry(cluster: &Arc<Cluster>) -> std::result::Result<State, ClientError> {
     let mut state = State::default();
-    let topic = match cluster.topic(REGISTRY).await {
+    let topic = match cluster.topic(SCHEMAS_TOPIC).await {
         Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(state),
         topic => topic?,
     };
     let begins = offsets(cluster, &topic, OffsetSpec::Earliest).await?;
     let ends = offsets(cluster, &topic, OffsetSpec::Latest).await?;
-    let mut consumer = consume(cluster, REGISTRY, &begins, &ends);
+    let mut consumer = consume(cluster, SCHEMAS_TOPIC, &begins, &ends);
     while let Some(chunk) = consumer.next().await? {
         for (record, _) in &chunk.decoded.records {
             state.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref());

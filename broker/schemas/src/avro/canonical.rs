@@ -5,15 +5,15 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{Avro, Field, Id, Name, Type, is_primitive, qualified, split};
+use super::{Avro, Field, Id, Name, Type, is_primitive, qualified, split_name};
 use crate::json_tree::{Style, Tree, as_double, java_float};
 
-/// Nesting of types once references are inlined. A record takes up to three levels of JSON.
+/// Maximum nesting of types after references are inlined. A record takes up to three levels of JSON.
 const MAX_DEPTH: usize = 128;
-/// Numbers in the default of a record are normalized in its first fields only, which bounds the search by name.
+/// Numbers in a record's default are normalized only in this many leading fields, which bounds the lookup by name.
 const MAX_SEARCHED_FIELDS: usize = 256;
 /// Attributes that are not user properties.
-const OF_TYPE: [&str; 10] = [
+const TYPE_ATTRIBUTES: [&str; 10] = [
     "type",
     "name",
     "namespace",
@@ -25,7 +25,7 @@ const OF_TYPE: [&str; 10] = [
     "values",
     "size",
 ];
-const OF_FIELD: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
+const FIELD_ATTRIBUTES: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
 type Members = Vec<(String, Tree)>;
 
@@ -42,14 +42,14 @@ pub(super) struct Document<'d> {
     pub(super) avro: &'d Avro,
     pub(super) objects: HashMap<Id, &'d Tree>,
     /// The first type that is not from a reference.
-    pub(super) first: Id,
+    pub(super) first_local: Id,
 }
 
 struct Writer<'w> {
     document: &'w Document<'w>,
     form: Form,
-    /// Named types that are written as their names from now on.
-    known: HashSet<Id>,
+    /// Named types that are already defined in the output. Later uses write only the name.
+    defined: HashSet<Id>,
     names: HashSet<&'w str>,
 }
 
@@ -63,7 +63,7 @@ impl<'d> Document<'d> {
             (Type::Map(values), _) => vec![(*values, json.get("values"))],
             (Type::Record(_, fields), Some("record" | "error")) => {
                 let each = fields.iter().zip(list(json, "fields"));
-                each.map(|(field, json)| (field.of, json.get("type"))).collect()
+                each.map(|(field, json)| (field.ty, json.get("type"))).collect()
             }
             (Type::Enum { .. }, Some("enum")) | (Type::Fixed(..), Some("fixed")) => Vec::new(),
             (Type::Record(..) | Type::Enum { .. } | Type::Fixed(..), _) => return,
@@ -81,59 +81,59 @@ impl<'d> Document<'d> {
         let mut writer = Writer {
             document: self,
             form,
-            known: HashSet::new(),
+            defined: HashSet::new(),
             names: names.map(|name| &*name.full).collect(),
         };
         let style = Style {
-            sorts: false,
+            sort_keys: false,
             fraction: as_double,
         };
-        Some(writer.of(self.avro.root, "", 0)?.written(style))
+        Some(writer.type_tree(self.avro.root, "", 0)?.to_json(style))
     }
 }
 
 impl<'w> Writer<'w> {
-    fn of(&mut self, id: Id, around: &'w str, depth: usize) -> Option<Tree> {
+    fn type_tree(&mut self, id: Id, outer: &'w str, depth: usize) -> Option<Tree> {
         let depth = Some(depth + 1).filter(|depth| *depth <= MAX_DEPTH)?;
-        let (of, json) = (&self.document.avro.types[id], *self.document.objects.get(&id)?);
-        let mut members = vec![member("type", text(of.word()))];
-        match of {
+        let (ty, json) = (&self.document.avro.types[id], *self.document.objects.get(&id)?);
+        let mut members = vec![member("type", text(ty.type_name()))];
+        match ty {
             Type::Union(branches) => {
-                let each = branches.iter().map(|branch| self.of(*branch, around, depth));
+                let each = branches.iter().map(|branch| self.type_tree(*branch, outer, depth));
                 return each.collect::<Option<_>>().map(Tree::List);
             }
             Type::Record(name, _) | Type::Enum { name, .. } | Type::Fixed(name, ..) => {
                 // The schema itself may redefine a type of its references.
-                let (is_new_name, is_new) = (self.names.insert(&name.full), self.known.insert(id));
-                return match is_new_name || is_new && id >= self.document.first {
-                    true => self.named(of, name, json, around, depth).map(Tree::Object),
-                    false => Some(text(relative(&name.full, around))),
+                let (is_new_name, is_new) = (self.names.insert(&name.full), self.defined.insert(id));
+                return match is_new_name || is_new && id >= self.document.first_local {
+                    true => self.named(ty, name, json, outer, depth).map(Tree::Object),
+                    false => Some(text(relative_name(&name.full, outer))),
                 };
             }
-            Type::Array(items) => members.push(member("items", self.of(*items, around, depth)?)),
-            Type::Map(values) => members.push(member("values", self.of(*values, around, depth)?)),
+            Type::Array(items) => members.push(member("items", self.type_tree(*items, outer, depth)?)),
+            Type::Map(values) => members.push(member("values", self.type_tree(*values, outer, depth)?)),
             _ => {}
         }
-        members.extend(self.type_properties(of, json));
+        members.extend(self.type_properties(ty, json));
         Some(if members.len() == 1 {
-            text(of.word())
+            text(ty.type_name())
         } else {
             Tree::Object(members)
         })
     }
 
-    fn named(&mut self, of: &'w Type, name: &'w Name, json: &Tree, around: &str, depth: usize) -> Option<Members> {
-        let ((namespace, short), normalizes) = (split(&name.full), self.form == Form::Normalized);
+    fn named(&mut self, ty: &'w Type, name: &'w Name, json: &Tree, outer: &str, depth: usize) -> Option<Members> {
+        let ((namespace, short), normalizes) = (split_name(&name.full), self.form == Form::Normalized);
         let kind = json.get("type")?.text()?;
         let kind = if normalizes && kind == "error" { "record" } else { kind };
         let mut members = vec![member("type", text(kind)), member("name", text(short))];
-        members.extend((namespace != around).then(|| member("namespace", text(namespace))));
+        members.extend((namespace != outer).then(|| member("namespace", text(namespace))));
         let doc = json.get("doc").and_then(Tree::text);
         members.extend(
             doc.filter(|doc| !(normalizes && doc.is_empty()))
                 .map(|doc| member("doc", text(doc))),
         );
-        match of {
+        match ty {
             Type::Record(_, fields) => {
                 let each = fields.iter().zip(list(json, "fields"));
                 let each = each.map(|(field, json)| self.field(field, json, namespace, depth));
@@ -149,18 +149,18 @@ impl<'w> Writer<'w> {
             }
             _ => members.push(member("size", json.get("size")?.clone())),
         }
-        members.extend(self.type_properties(of, json));
+        members.extend(self.type_properties(ty, json));
         let aliases = name.aliases.iter().map(|alias| qualified(alias, namespace));
         members.extend(self.aliases(aliases.collect(), namespace));
         Some(members)
     }
 
     fn field(&mut self, field: &Field, json: &Tree, namespace: &'w str, depth: usize) -> Option<Tree> {
-        let of = self.of(field.of, namespace, depth)?;
-        let mut members = vec![member("name", text(&field.name)), member("type", of)];
+        let ty = self.type_tree(field.ty, namespace, depth)?;
+        let mut members = vec![member("name", text(&field.name)), member("type", ty)];
         members.extend(json.get("doc").and_then(Tree::text).map(|doc| member("doc", text(doc))));
         members.extend(json.get("default").map(|value| {
-            let is_float = matches!(self.document.avro.types[field.of], Type::Float | Type::Double);
+            let is_float = matches!(self.document.avro.types[field.ty], Type::Float | Type::Double);
             let number = value
                 .text()
                 .filter(|_| is_float)
@@ -168,7 +168,7 @@ impl<'w> Writer<'w> {
             let number = number
                 .filter(|it| it.is_finite())
                 .map(|it| Tree::Literal(java_float(it)));
-            member("default", self.value(number.as_ref().unwrap_or(value), Some(field.of)))
+            member("default", self.value(number.as_ref().unwrap_or(value), Some(field.ty)))
         }));
         let order = json.get("order").and_then(Tree::text).map(str::to_lowercase);
         members.extend(
@@ -177,7 +177,7 @@ impl<'w> Writer<'w> {
                 .map(|order| member("order", Tree::Text(order))),
         );
         members.extend(self.aliases(field.aliases.clone(), ""));
-        members.extend(self.properties(json, |name| OF_FIELD.contains(&name)));
+        members.extend(self.properties(json, |name| FIELD_ATTRIBUTES.contains(&name)));
         Some(Tree::Object(members))
     }
 
@@ -187,15 +187,17 @@ impl<'w> Writer<'w> {
         }
         let mut seen = HashSet::new();
         let each = aliases.iter().filter(|alias| seen.insert(*alias));
-        let each: Vec<_> = each.map(|alias| text(relative(alias, namespace))).collect();
+        let each: Vec<_> = each.map(|alias| text(relative_name(alias, namespace))).collect();
         (!each.is_empty()).then(|| member("aliases", Tree::List(each)))
     }
 
-    fn type_properties(&self, of: &Type, json: &Tree) -> Members {
-        let is_enum = matches!(of, Type::Enum { .. });
-        let mut properties = self.properties(json, |name| OF_TYPE.contains(&name) || is_enum && name == "default");
+    fn type_properties(&self, ty: &Type, json: &Tree) -> Members {
+        let is_enum = matches!(ty, Type::Enum { .. });
+        let mut properties = self.properties(json, |name| {
+            TYPE_ATTRIBUTES.contains(&name) || is_enum && name == "default"
+        });
         if self.form == Form::Normalized {
-            let first = logical_attributes(of, json);
+            let first = logical_attributes(ty, json);
             properties.sort_by_key(|(name, _)| !first.contains(&name.as_str()));
         }
         properties
@@ -210,25 +212,25 @@ impl<'w> Writer<'w> {
         own
     }
 
-    /// A property, or a default of the type `of`.
-    fn value(&self, value: &Tree, of: Option<Id>) -> Tree {
+    /// Canonicalizes a property value, or a default of type `ty`.
+    fn value(&self, value: &Tree, ty: Option<Id>) -> Tree {
         let types = &self.document.avro.types;
-        let of = of
+        let ty = ty
             .filter(|_| self.form == Form::Normalized)
             .and_then(|id| match &types[id] {
                 Type::Union(branches) => branches.first().map(|first| &types[*first]),
                 other => Some(other),
             });
-        let inner = |name: &str| match of? {
+        let inner = |name: &str| match ty? {
             Type::Array(inner) | Type::Map(inner) => Some(*inner),
             Type::Record(_, fields) => fields
                 .iter()
                 .take(MAX_SEARCHED_FIELDS)
                 .find(|it| it.name == name)
-                .map(|it| it.of),
+                .map(|it| it.ty),
             _ => None,
         };
-        match (value, of) {
+        match (value, ty) {
             (Tree::Literal(word), Some(Type::Float)) if word.parse().is_ok_and(f32::is_finite) => {
                 Tree::Literal(java_float::<f32>(word.parse().unwrap_or_default()))
             }
@@ -250,7 +252,7 @@ impl<'w> Writer<'w> {
 }
 
 /// The attributes of a valid logical type, which normalizing puts first.
-fn logical_attributes(of: &Type, json: &Tree) -> &'static [&'static str] {
+fn logical_attributes(ty: &Type, json: &Tree) -> &'static [&'static str] {
     let number = |name| match json.get(name) {
         Some(Tree::Literal(word)) => word.parse::<u32>().ok(),
         _ => None,
@@ -260,7 +262,7 @@ fn logical_attributes(of: &Type, json: &Tree) -> &'static [&'static str] {
         number("precision").is_some_and(|it| it >= scale.max(1) && f64::from(it) <= digits)
     };
     let name = json.get("logicalType").and_then(Tree::text).unwrap_or_default();
-    match (of, name.trim_start_matches("local-")) {
+    match (ty, name.trim_start_matches("local-")) {
         (Type::Bytes(_), "decimal") if is_decimal(f64::INFINITY) => &["logicalType", "precision", "scale"],
         (Type::Fixed(_, size, _), "decimal") if is_decimal((*size as f64 * 8.0 - 1.0) * 2f64.log10()) => {
             &["logicalType", "precision", "scale"]
@@ -274,9 +276,9 @@ fn logical_attributes(of: &Type, json: &Tree) -> &'static [&'static str] {
     }
 }
 
-/// A full name as it is written within a namespace.
-fn relative<'n>(full: &'n str, namespace: &str) -> &'n str {
-    match split(full) {
+/// Strips the namespace from a full name if it equals `namespace`.
+fn relative_name<'n>(full: &'n str, namespace: &str) -> &'n str {
+    match split_name(full) {
         (own, short) if own == namespace && !is_primitive(short) => short,
         _ => full,
     }

@@ -2,19 +2,19 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{Avro, Field, Id, Name, Type, qualified, split};
+use super::{Avro, Field, Id, Name, Type, qualified, split_name};
 use crate::WorkBudget;
 use crate::schema::MAX_REASONS;
-use crate::validation_error::{Result, deeper};
+use crate::validation_error::{Result, descend};
 
-/// What a pair of types costs, which is remembered.
+/// Budget cost of comparing and memoizing a pair of types.
 const PAIR_STEPS: u64 = 16;
 
 struct Comparison<'c> {
     reader: &'c [Type],
     writer: &'c [Type],
     seen: HashSet<(Id, Id)>,
-    /// The same pairs in the order of their visits.
+    /// The pairs of `seen`, in visiting order.
     visits: Vec<(Id, Id)>,
     path: Vec<&'c str>,
     reasons: Vec<String>,
@@ -22,7 +22,7 @@ struct Comparison<'c> {
 }
 
 impl Avro {
-    pub(crate) fn cannot_read(&self, writer: &Avro, budget: &mut WorkBudget) -> Result<Vec<String>> {
+    pub(crate) fn incompatibilities(&self, writer: &Avro, budget: &mut WorkBudget) -> Result<Vec<String>> {
         let mut comparison = Comparison {
             reader: &self.types,
             writer: &writer.types,
@@ -32,38 +32,41 @@ impl Avro {
             reasons: Vec::new(),
             budget,
         };
-        comparison.types(self.root, writer.root, 0)?;
+        comparison.compare_types(self.root, writer.root, 0)?;
         Ok(comparison.reasons)
     }
 }
 
 impl<'c> Comparison<'c> {
-    fn types(&mut self, reader: Id, writer: Id, depth: usize) -> Result<()> {
+    fn compare_types(&mut self, reader: Id, writer: Id, depth: usize) -> Result<()> {
         self.budget.spend(PAIR_STEPS)?;
         if !self.seen.insert((reader, writer)) {
             return Ok(());
         }
         self.visits.push((reader, writer));
-        let (depth, readers, writers) = (deeper(depth)?, self.reader, self.writer);
+        let (depth, readers, writers) = (descend(depth)?, self.reader, self.writer);
         let (reads, writes) = (&readers[reader], &writers[writer]);
         match (reads, writes) {
             (_, Type::Union(branches)) => {
                 for branch in branches {
-                    self.types(reader, *branch, depth)?;
+                    self.compare_types(reader, *branch, depth)?;
                 }
             }
-            (Type::Union(branches), _) => self.union(branches, writer, depth)?,
-            _ if !is_read_as(writes, reads) => {
+            (Type::Union(branches), _) => self.compare_union(branches, writer, depth)?,
+            _ if !is_readable_as(writes, reads) => {
                 let is_name = std::mem::discriminant(reads) == std::mem::discriminant(writes);
                 let kind = if is_name { "NAME_MISMATCH" } else { "TYPE_MISMATCH" };
-                self.note(kind, format!("{} cannot be read as {}", writes.word(), reads.word()));
+                self.report(
+                    kind,
+                    format!("{} cannot be read as {}", writes.type_name(), reads.type_name()),
+                );
             }
             (Type::Array(reader), Type::Array(writer)) | (Type::Map(reader), Type::Map(writer)) => {
-                self.types(*reader, *writer, depth)?;
+                self.compare_types(*reader, *writer, depth)?;
             }
-            (Type::Record(_, wanted), Type::Record(_, written)) => self.fields(wanted, written, depth)?,
+            (Type::Record(_, wanted), Type::Record(_, written)) => self.compare_fields(wanted, written, depth)?,
             (Type::Fixed(_, wanted, _), Type::Fixed(_, size, _)) if wanted != size => {
-                self.note(
+                self.report(
                     "FIXED_SIZE_MISMATCH",
                     format!("{size} bytes cannot be read as {wanted}"),
                 );
@@ -80,7 +83,7 @@ impl<'c> Comparison<'c> {
                 let known: HashSet<_> = known.iter().collect();
                 for symbol in symbols.iter().filter(|symbol| !known.contains(symbol)) {
                     let reason = format!("the reader's enum lacks {symbol}, and has no default");
-                    self.note("MISSING_ENUM_SYMBOLS", reason);
+                    self.report("MISSING_ENUM_SYMBOLS", reason);
                 }
             }
             _ => {}
@@ -88,31 +91,32 @@ impl<'c> Comparison<'c> {
         Ok(())
     }
 
-    /// One branch that reads the writer's type is enough. If none does, the reasons are those of the last that could.
-    fn union(&mut self, branches: &[Id], writer: Id, depth: usize) -> Result<()> {
+    /// A union is compatible if any branch can read the writer's type. Otherwise, reports the errors of the last
+    /// candidate branch.
+    fn compare_union(&mut self, branches: &[Id], writer: Id, depth: usize) -> Result<()> {
         let (readers, writes) = (self.reader, &self.writer[writer]);
         let aliases = |id: &Id| readers[*id].name().map_or(0, |name| name.aliases.len());
         self.budget
             .spend(branches.iter().map(|id| 1 + aliases(id) as u64).sum())?;
         let (reasons, visits) = (self.reasons.len(), self.visits.len());
-        for branch in branches.iter().filter(|id| is_read_as(writes, &readers[**id])) {
+        for branch in branches.iter().filter(|id| is_readable_as(writes, &readers[**id])) {
             self.reasons.truncate(reasons);
             self.visits.drain(visits..).for_each(|pair| _ = self.seen.remove(&pair));
-            self.types(*branch, writer, depth)?;
+            self.compare_types(*branch, writer, depth)?;
             if self.reasons.len() == reasons {
                 return Ok(());
             }
         }
         if self.reasons.len() == reasons {
-            let reason = format!("the reader's union has no branch for {}", writes.word());
-            self.note("MISSING_UNION_BRANCH", reason);
+            let reason = format!("the reader's union has no branch for {}", writes.type_name());
+            self.report("MISSING_UNION_BRANCH", reason);
         }
         Ok(())
     }
 
-    fn fields(&mut self, wanted: &'c [Field], written: &[Field], depth: usize) -> Result<()> {
+    fn compare_fields(&mut self, wanted: &'c [Field], written: &[Field], depth: usize) -> Result<()> {
         self.budget.spend(written.len() as u64)?;
-        let written: HashMap<_, _> = written.iter().map(|field| (&field.name, field.of)).collect();
+        let written: HashMap<_, _> = written.iter().map(|field| (&field.name, field.ty)).collect();
         for field in wanted {
             self.budget.spend(1 + field.aliases.len() as u64)?;
             self.path.push(&field.name);
@@ -121,11 +125,11 @@ impl<'c> Comparison<'c> {
             match found.next() {
                 Some(_) if found.next().is_some() => {
                     let reason = "its name and aliases match several of the writer's fields";
-                    self.note("NAME_MISMATCH", reason.to_owned());
+                    self.report("NAME_MISMATCH", reason.to_owned());
                 }
-                Some(of) => self.types(field.of, *of, depth)?,
+                Some(of) => self.compare_types(field.ty, *of, depth)?,
                 None if field.has_default => {}
-                None => self.note(
+                None => self.report(
                     "READER_FIELD_MISSING_DEFAULT_VALUE",
                     "the writer lacks this field, and the reader has no default for it".to_owned(),
                 ),
@@ -135,7 +139,7 @@ impl<'c> Comparison<'c> {
         Ok(())
     }
 
-    fn note(&mut self, kind: &str, reason: String) {
+    fn report(&mut self, kind: &str, reason: String) {
         if self.reasons.len() < MAX_REASONS {
             self.reasons
                 .push(format!("{kind} at /{}: {reason}", self.path.join("/")));
@@ -143,8 +147,8 @@ impl<'c> Comparison<'c> {
     }
 }
 
-/// Whether the one is read as the other, whatever they have in them.
-fn is_read_as(writes: &Type, reads: &Type) -> bool {
+/// Whether the writer's type matches or can be promoted to the reader's, ignoring nested types.
+fn is_readable_as(writes: &Type, reads: &Type) -> bool {
     match (writes, reads) {
         (Type::Int(_), Type::Long(_))
         | (Type::Int(_) | Type::Long(_), Type::Float)
@@ -155,12 +159,12 @@ fn is_read_as(writes: &Type, reads: &Type) -> bool {
         _ => writes
             .name()
             .zip(reads.name())
-            .is_none_or(|(written, read)| is_called(read, written)),
+            .is_none_or(|(written, read)| names_match(read, written)),
     }
 }
 
-/// Namespaces count in aliases, but not in names.
-fn is_called(read: &Name, written: &Name) -> bool {
-    let (namespace, name) = split(&read.full);
-    name == split(&written.full).1 || read.aliases.iter().any(|it| qualified(it, namespace) == written.full)
+/// Names are compared without their namespace; aliases are compared as full names.
+fn names_match(read: &Name, written: &Name) -> bool {
+    let (namespace, name) = split_name(&read.full);
+    name == split_name(&written.full).1 || read.aliases.iter().any(|it| qualified(it, namespace) == written.full)
 }

@@ -1,11 +1,12 @@
 //! Decodes Avro's binary encoding. Counts are not trusted: nothing is preallocated, and even an empty element costs a step.
 //!
-//! As JSON a union is its branch alone, bytes are base64, dates and timestamps are text, decimals are numbers.
+//! In the JSON output, unions are untagged, bytes are base64, dates and timestamps are strings, and decimals are
+//! numbers.
 
 use super::{Avro, Id, LogicalType, Type};
 use crate::WorkBudget;
-use crate::json_writer::{JsonWriter, moment};
-use crate::validation_error::{Result, deeper, mismatch};
+use crate::json_writer::{JsonWriter, timestamp_from_nanos};
+use crate::validation_error::{Result, descend, mismatch};
 use crate::wire::{fixed, take, unzigzag, utf8, varint};
 
 pub(super) const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
@@ -19,9 +20,9 @@ struct Reader<'r> {
 
 impl Avro {
     pub(crate) fn read(&self, payload: &[u8], budget: &mut WorkBudget, out: &mut JsonWriter) -> Result<()> {
-        // Serializers send what is nothing but bytes without their length.
+        // For a top-level `bytes` schema, serializers omit the length prefix.
         if let Type::Bytes(LogicalType::None) = self.types[self.root] {
-            budget.spend_on(payload.len())?;
+            budget.spend_bytes(payload.len())?;
             out.bytes(payload);
             return Ok(());
         }
@@ -46,26 +47,26 @@ impl<'r> Reader<'r> {
         let types = self.types;
         match &types[id] {
             Type::Union(branches) => {
-                let branch = self.one_of(branches, "union branch")?;
+                let branch = self.read_indexed(branches, "union branch")?;
                 self.value(*branch, depth)
             }
             Type::Record(_, fields) => {
-                let depth = deeper(depth)?;
+                let depth = descend(depth)?;
                 self.out.raw('{');
                 for field in fields {
                     self.out.member(&field.name);
-                    self.value(field.of, depth).map_err(|it| it.inside(&field.name))?;
+                    self.value(field.ty, depth).map_err(|it| it.in_field(&field.name))?;
                 }
                 self.out.raw('}');
                 Ok(())
             }
-            Type::Array(of) => self.blocks(*of, false, deeper(depth)?),
-            Type::Map(of) => self.blocks(*of, true, deeper(depth)?),
-            simple => self.simple(simple),
+            Type::Array(ty) => self.blocks(*ty, false, descend(depth)?),
+            Type::Map(ty) => self.blocks(*ty, true, descend(depth)?),
+            simple => self.scalar(simple),
         }
     }
 
-    fn blocks(&mut self, of: Id, has_keys: bool, depth: usize) -> Result<()> {
+    fn blocks(&mut self, ty: Id, has_keys: bool, depth: usize) -> Result<()> {
         self.out.raw(if has_keys { '{' } else { '[' });
         let mut index = 0u64;
         loop {
@@ -74,17 +75,17 @@ impl<'r> Reader<'r> {
                 self.out.raw(if has_keys { '}' } else { ']' });
                 return Ok(());
             }
-            // A negative count has the block's size behind it, by which readers skip it.
+            // A negative count is followed by the block's size in bytes, which lets readers skip the block.
             let size = (count < 0).then(|| self.long()).transpose()?;
             let before = self.bytes.len();
             for _ in 0..count.unsigned_abs() {
                 if has_keys {
-                    let key = utf8(self.sized()?)?;
+                    let key = utf8(self.length_prefixed()?)?;
                     self.out.member(key);
-                    self.value(of, depth).map_err(|it| it.inside(key))?;
+                    self.value(ty, depth).map_err(|it| it.in_field(key))?;
                 } else {
                     self.out.element();
-                    self.value(of, depth).map_err(|it| it.inside(&index.to_string()))?;
+                    self.value(ty, depth).map_err(|it| it.in_field(&index.to_string()))?;
                 }
                 index += 1;
             }
@@ -94,29 +95,29 @@ impl<'r> Reader<'r> {
         }
     }
 
-    fn simple(&mut self, simple: &Type) -> Result<()> {
-        match simple {
+    fn scalar(&mut self, scalar: &Type) -> Result<()> {
+        match scalar {
             Type::Boolean => match fixed(&mut self.bytes)? {
                 [byte @ (0 | 1)] => self.out.raw(byte == 1),
                 [byte] => return Err(mismatch(format!("{byte} is not a boolean"))),
             },
             Type::Int(logical) | Type::Long(logical) => {
                 let number = self.long()?;
-                if matches!(simple, Type::Int(_)) && i32::try_from(number).is_err() {
+                if matches!(scalar, Type::Int(_)) && i32::try_from(number).is_err() {
                     return Err(mismatch(format!("{number} is too large for an int")));
                 }
-                show_number(number, *logical, self.out);
+                write_number(number, *logical, self.out);
             }
             Type::Float => self.out.float(f32::from_le_bytes(fixed(&mut self.bytes)?)),
             Type::Double => self.out.float(f64::from_le_bytes(fixed(&mut self.bytes)?)),
-            Type::Bytes(logical) => show_bytes(self.sized()?, *logical, self.out),
-            Type::Fixed(_, size, logical) => show_bytes(self.taken(*size)?, *logical, self.out),
+            Type::Bytes(logical) => write_bytes(self.length_prefixed()?, *logical, self.out),
+            Type::Fixed(_, size, logical) => write_bytes(self.take_bytes(*size)?, *logical, self.out),
             Type::String => {
-                let text = utf8(self.sized()?)?;
+                let text = utf8(self.length_prefixed()?)?;
                 self.out.string(text);
             }
             Type::Enum { symbols, .. } => {
-                let symbol = self.one_of(symbols, "enum symbol")?;
+                let symbol = self.read_indexed(symbols, "enum symbol")?;
                 self.out.string(symbol);
             }
             _ => self.out.raw("null"),
@@ -124,20 +125,20 @@ impl<'r> Reader<'r> {
         Ok(())
     }
 
-    fn one_of<'l, T>(&mut self, list: &'l [T], what: &str) -> Result<&'l T> {
+    fn read_indexed<'l, T>(&mut self, list: &'l [T], what: &str) -> Result<&'l T> {
         let index = self.long()?;
         let found = usize::try_from(index).ok().and_then(|index| list.get(index));
         found.ok_or_else(|| mismatch(format!("{index} is not a valid {what} index")))
     }
 
-    fn sized(&mut self) -> Result<&'r [u8]> {
+    fn length_prefixed(&mut self) -> Result<&'r [u8]> {
         let len = u64::try_from(self.long()?).map_err(|_| mismatch("a length is negative"))?;
-        self.taken(len)
+        self.take_bytes(len)
     }
 
-    fn taken(&mut self, len: u64) -> Result<&'r [u8]> {
+    fn take_bytes(&mut self, len: u64) -> Result<&'r [u8]> {
         let bytes = take(&mut self.bytes, len)?;
-        self.budget.spend_on(bytes.len())?;
+        self.budget.spend_bytes(bytes.len())?;
         Ok(bytes)
     }
 
@@ -146,12 +147,12 @@ impl<'r> Reader<'r> {
     }
 }
 
-fn show_number(number: i64, logical: LogicalType, out: &mut JsonWriter) {
-    let at = |unit| moment(i128::from(number) * unit);
+fn write_number(number: i64, logical: LogicalType, out: &mut JsonWriter) {
+    let at = |unit| timestamp_from_nanos(i128::from(number) * unit);
     let text = match logical {
-        _ if !out.is_wanted() => return,
+        _ if !out.is_enabled() => return,
         LogicalType::Date => at(DAY_NANOSECONDS).map(|at| jiff::tz::Offset::UTC.to_datetime(at).date().to_string()),
-        LogicalType::Timestamp(unit) => at(unit).map(|at| out.time(at, unit)),
+        LogicalType::Timestamp(unit) => at(unit).map(|at| out.format_time(at, unit)),
         LogicalType::None | LogicalType::Decimal(_) => None,
     };
     match text {
@@ -160,8 +161,8 @@ fn show_number(number: i64, logical: LogicalType, out: &mut JsonWriter) {
     }
 }
 
-fn show_bytes(bytes: &[u8], logical: LogicalType, out: &mut JsonWriter) {
-    let (LogicalType::Decimal(scale), 1..=16, true) = (logical, bytes.len(), out.is_wanted()) else {
+fn write_bytes(bytes: &[u8], logical: LogicalType, out: &mut JsonWriter) {
+    let (LogicalType::Decimal(scale), 1..=16, true) = (logical, bytes.len(), out.is_enabled()) else {
         return out.bytes(bytes);
     };
     let mut wide = [if bytes[0] < 0x80 { 0 } else { 0xff }; 16];

@@ -1,7 +1,7 @@
 //! Encodes JSON, as [`decode`](super::decode) produces it, in Avro's binary encoding. Lossy conversions fail; only floats are rounded.
 //!
-//! A field that is missing has its default, else `null` if it can. A union has the first branch that keeps a value as it
-//! is, else the first that fits.
+//! A missing field gets its default, or else `null` if it is nullable. A union uses the first branch that preserves the
+//! value exactly, or else the first that accepts it.
 
 use jiff::civil::Date;
 use jiff::tz::Offset;
@@ -9,21 +9,21 @@ use jiff::tz::Offset;
 use super::decode::DAY_NANOSECONDS;
 use super::{Avro, Field, Id, Limit, LogicalType, Type};
 use crate::json_input::{JsonInput, no_such_field};
-use crate::validation_error::{Result, clipped, deeper, mismatch};
+use crate::validation_error::{Result, clipped, descend, mismatch};
 use crate::wire::{put_varint, zigzag};
 use crate::{ValidationError, WorkBudget};
 
-/// What it costs to try a branch of a union in vain.
+/// Budget cost of trying a union branch that does not match.
 const MISMATCH_STEPS: u64 = 32;
 
-/// Its place in a union, and its type.
+/// A union branch's index and type.
 type Branch = (i64, Id);
 
 struct Writer<'w> {
     schema: &'w Avro,
     budget: &'w mut WorkBudget,
     out: Vec<u8>,
-    /// A default is written, in which each letter of bytes is one of them.
+    /// True while encoding a default, where each character of a `bytes` string stands for one byte.
     is_default: bool,
 }
 
@@ -42,70 +42,71 @@ impl Avro {
 
 impl Writer<'_> {
     fn value(&mut self, id: Id, input: JsonInput<'_>, depth: usize) -> Result<()> {
-        self.budget.spend_on(input.json().len())?;
+        self.budget.spend_bytes(input.json().len())?;
         let schema = self.schema;
         match &schema.types[id] {
             Type::Union(branches) => self.union(branches, input, depth),
-            Type::Record(_, fields) => self.record(fields, input, deeper(depth)?),
-            Type::Array(of) => {
+            Type::Record(_, fields) => self.record(fields, input, descend(depth)?),
+            Type::Array(ty) => {
                 let elements = input.elements(self.budget)?;
-                self.block(elements.len());
+                self.block_header(elements.len());
                 for (index, element) in elements.into_iter().enumerate() {
-                    let written = self.value(*of, element, deeper(depth)?);
-                    written.map_err(|it| it.inside(&index.to_string()))?;
+                    let written = self.value(*ty, element, descend(depth)?);
+                    written.map_err(|it| it.in_field(&index.to_string()))?;
                 }
                 self.long(0);
                 Ok(())
             }
-            Type::Map(of) => {
+            Type::Map(ty) => {
                 let members = input.members(self.budget)?;
-                self.block(members.len());
+                self.block_header(members.len());
                 for (key, member) in members {
-                    self.sized(key.as_bytes());
-                    self.value(*of, member, deeper(depth)?).map_err(|it| it.inside(&key))?;
+                    self.length_prefixed(key.as_bytes());
+                    self.value(*ty, member, descend(depth)?)
+                        .map_err(|it| it.in_field(&key))?;
                 }
                 self.long(0);
                 Ok(())
             }
-            simple => self.simple(simple, schema.limits.get(&id).copied(), input),
+            simple => self.scalar(simple, schema.limits.get(&id).copied(), input),
         }
     }
 
     fn union(&mut self, branches: &[Id], input: JsonInput<'_>, depth: usize) -> Result<()> {
         self.budget.spend(branches.len() as u64)?;
         let mut possible: Vec<Branch> = (0..).zip(branches.iter().copied()).collect();
-        possible.retain(|(_, of)| matches!(self.schema.types[*of], Type::Null) == input.is_null());
+        possible.retain(|(_, ty)| matches!(self.schema.types[*ty], Type::Null) == input.is_null());
         let (mut exact, mut loose) = (Vec::new(), Vec::new());
-        for &(index, of) in &possible {
-            match possible.len() == 1 || self.is_default || self.is_exact(of, input)? {
-                true => exact.push((index, of)),
-                false => loose.push((index, of)),
+        for &(index, ty) in &possible {
+            match possible.len() == 1 || self.is_default || self.is_exact(ty, input)? {
+                true => exact.push((index, ty)),
+                false => loose.push((index, ty)),
             }
         }
-        let (begin, mut why) = (self.out.len(), None);
-        for (place, &(index, of)) in exact.iter().chain(&loose).enumerate() {
+        let (begin, mut reason) = (self.out.len(), None);
+        for (position, &(index, ty)) in exact.iter().chain(&loose).enumerate() {
             self.long(index);
-            match self.value(of, input, depth) {
-                Ok(()) if place < exact.len() && !self.is_default => {
-                    return self.check_alone(of, &exact[place + 1..], input, depth);
+            match self.value(ty, input, depth) {
+                Ok(()) if position < exact.len() && !self.is_default => {
+                    return self.check_unambiguous(ty, &exact[position + 1..], input, depth);
                 }
-                Err(wrong @ ValidationError::Wrong { .. }) => why = why.or(Some(wrong)),
+                Err(wrong @ ValidationError::Wrong { .. }) => reason = reason.or(Some(wrong)),
                 done => return done,
             }
             self.budget.spend(MISMATCH_STEPS)?;
             self.out.truncate(begin);
         }
-        Err(why.unwrap_or_else(|| input.is_not("valid for any branch of the union")))
+        Err(reason.unwrap_or_else(|| input.expected("valid for any branch of the union")))
     }
 
-    /// Whether a branch that takes this would neither round it nor add fields to it.
-    fn is_exact(&mut self, of: Id, input: JsonInput<'_>) -> Result<bool> {
-        let is_shown_as = |digits: String| match input.whole::<i64>() {
+    /// Whether encoding `input` as this type would neither round it nor add fields.
+    fn is_exact(&mut self, ty: Id, input: JsonInput<'_>) -> Result<bool> {
+        let is_shown_as = |digits: String| match input.integer::<i64>() {
             Ok(whole) => whole.to_string() == digits,
             Err(_) => input.is_text() || digits.parse::<f64>().ok() == input.double().ok(),
         };
         let schema = self.schema;
-        Ok(match &schema.types[of] {
+        Ok(match &schema.types[ty] {
             Type::Float => input.float().is_ok_and(|it| is_shown_as(it.to_string())),
             Type::Double => input.double().is_ok_and(|it| is_shown_as(it.to_string())),
             Type::Record(_, fields) if input.json().starts_with('{') => {
@@ -116,18 +117,19 @@ impl Writer<'_> {
         })
     }
 
-    /// Refuses a record that another branch would take as well: its name may be all that it says, and JSON does not have that.
-    fn check_alone(&mut self, taken: Id, others: &[Branch], input: JsonInput<'_>, depth: usize) -> Result<()> {
+    /// Rejects a record that also matches another branch: the record's name may carry meaning, and the JSON does not
+    /// include it.
+    fn check_unambiguous(&mut self, chosen: Id, others: &[Branch], input: JsonInput<'_>, depth: usize) -> Result<()> {
         let (schema, end) = (self.schema, self.out.len());
-        for &(_, of) in others {
-            let (Type::Record(one, _), Type::Record(other, _)) = (&schema.types[taken], &schema.types[of]) else {
+        for &(_, ty) in others {
+            let (Type::Record(one, _), Type::Record(other, _)) = (&schema.types[chosen], &schema.types[ty]) else {
                 continue;
             };
-            match self.value(of, input, depth) {
+            match self.value(ty, input, depth) {
                 Ok(()) => {
                     let (one, other) = (clipped(&one.full), clipped(&other.full));
-                    let why = format!("the value matches both {one} and {other}; use a serializer to choose one");
-                    return Err(mismatch(why));
+                    let reason = format!("the value matches both {one} and {other}; use a serializer to choose one");
+                    return Err(mismatch(reason));
                 }
                 Err(ValidationError::Wrong { .. }) => self.budget.spend(MISMATCH_STEPS)?,
                 Err(error) => return Err(error),
@@ -142,67 +144,67 @@ impl Writer<'_> {
         for field in fields {
             let mut names = std::iter::once(&field.name).chain(&field.aliases);
             let written = match (names.find_map(|name| members.remove(name)), &field.default) {
-                (Some(member), _) => self.value(field.of, member, depth),
-                (None, Some(default)) => self.default(field.of, default, depth),
-                (None, None) => self.value(field.of, JsonInput::NULL, depth).map_err(|it| match it {
+                (Some(member), _) => self.value(field.ty, member, depth),
+                (None, Some(default)) => self.default(field.ty, default, depth),
+                (None, None) => self.value(field.ty, JsonInput::NULL, depth).map_err(|it| match it {
                     ValidationError::Wrong { .. } => mismatch("the field is missing, and has no default"),
                     other => other,
                 }),
             };
-            written.map_err(|it| it.inside(&field.name))?;
+            written.map_err(|it| it.in_field(&field.name))?;
         }
         members.keys().next().map_or(Ok(()), |name| Err(no_such_field(name)))
     }
 
-    fn default(&mut self, of: Id, json: &str, depth: usize) -> Result<()> {
-        let input = JsonInput::of(json.as_bytes(), self.budget)?;
+    fn default(&mut self, ty: Id, json: &str, depth: usize) -> Result<()> {
+        let input = JsonInput::parse(json.as_bytes(), self.budget)?;
         let was_default = std::mem::replace(&mut self.is_default, true);
-        let written = self.value(of, input, depth);
+        let written = self.value(ty, input, depth);
         self.is_default = was_default;
         written
     }
 
-    fn simple(&mut self, simple: &Type, limit: Option<Limit>, input: JsonInput<'_>) -> Result<()> {
-        match simple {
+    fn scalar(&mut self, scalar: &Type, limit: Option<Limit>, input: JsonInput<'_>) -> Result<()> {
+        match scalar {
             Type::Boolean => self.out.push(input.boolean()?.into()),
             Type::Int(logical) | Type::Long(logical) => {
                 let number = number(input, *logical)?;
-                if matches!(simple, Type::Int(_)) && i32::try_from(number).is_err() {
-                    return Err(input.is_not("a 32-bit integer"));
+                if matches!(scalar, Type::Int(_)) && i32::try_from(number).is_err() {
+                    return Err(input.expected("a 32-bit integer"));
                 }
                 if matches!(limit, Some(Limit::TimeOfDay(units)) if !(0..units).contains(&number)) {
-                    return Err(input.is_not("a time of day"));
+                    return Err(input.expected("a time of day"));
                 }
                 self.long(number);
             }
             Type::Float => self.out.extend(input.float()?.to_le_bytes()),
             Type::Double => self.out.extend(input.double()?.to_le_bytes()),
-            Type::Bytes(logical) => self.sized(&self.bytes(input, *logical, limit)?),
+            Type::Bytes(logical) => self.length_prefixed(&self.bytes(input, *logical, limit)?),
             Type::Fixed(_, size, logical) => {
                 let bytes = self.bytes(input, *logical, limit)?;
                 let is_number = matches!(logical, LogicalType::Decimal(_)) && !input.is_text();
-                let lacking = size.checked_sub(bytes.len() as u64).filter(|it| *it == 0 || is_number);
-                let lacking = lacking.ok_or_else(|| input.is_not(&format!("{size} bytes long")))?;
-                self.budget.spend(lacking)?;
+                let padding = size.checked_sub(bytes.len() as u64).filter(|it| *it == 0 || is_number);
+                let padding = padding.ok_or_else(|| input.expected(&format!("{size} bytes long")))?;
+                self.budget.spend(padding)?;
                 let sign = bytes.first().map_or(0, |first| if *first < 0x80 { 0 } else { 0xff });
                 self.out
-                    .extend(std::iter::repeat_n(sign, lacking as usize).chain(bytes));
+                    .extend(std::iter::repeat_n(sign, padding as usize).chain(bytes));
             }
             Type::String => {
                 let text = input.text()?;
                 if matches!(limit, Some(Limit::Uuid)) && !is_uuid(&text) {
-                    return Err(input.is_not("a UUID"));
+                    return Err(input.expected("a UUID"));
                 }
-                self.sized(text.as_bytes());
+                self.length_prefixed(text.as_bytes());
             }
             Type::Enum { symbols, .. } => {
                 self.budget.spend(symbols.len() as u64)?;
                 let text = input.text()?;
                 let index = symbols.iter().position(|symbol| *symbol == text);
-                self.long(index.ok_or_else(|| input.is_not("a symbol of the enum"))? as i64);
+                self.long(index.ok_or_else(|| input.expected("a symbol of the enum"))? as i64);
             }
             _ if input.is_null() => {}
-            _ => return Err(input.is_not("null")),
+            _ => return Err(input.expected("null")),
         }
         Ok(())
     }
@@ -212,30 +214,30 @@ impl Writer<'_> {
             LogicalType::Decimal(scale) if !input.is_text() => decimal(input, scale, limit),
             _ if self.is_default => {
                 let bytes: Result<Vec<u8>, _> = input.text()?.chars().map(u8::try_from).collect();
-                bytes.map_err(|_| input.is_not("bytes"))
+                bytes.map_err(|_| input.expected("bytes"))
             }
             LogicalType::Decimal(scale) => {
-                // Only those of more than 16 bytes are shown as bytes. Other text has the digits.
+                // Only decimals wider than 16 bytes are rendered as base64. Any other string contains digits.
                 let wide = input.bytes().ok().filter(|bytes| bytes.len() > 16);
-                let has_room = !matches!(limit, Some(Limit::Precision(..=38)));
+                let allows_wide = !matches!(limit, Some(Limit::Precision(..=38)));
                 let text = input.text()?;
-                match JsonInput::of(text.as_bytes(), &mut WorkBudget::for_bytes(text.len())) {
+                match JsonInput::parse(text.as_bytes(), &mut WorkBudget::for_bytes(text.len())) {
                     Ok(number) => decimal(number, scale, limit),
-                    Err(_) => wide.filter(|_| has_room).ok_or_else(|| input.is_not("a number")),
+                    Err(_) => wide.filter(|_| allows_wide).ok_or_else(|| input.expected("a number")),
                 }
             }
             _ => input.bytes(),
         }
     }
 
-    /// All elements stand in one block, and none in none.
-    fn block(&mut self, count: usize) {
+    /// Writes the header of the single block that holds all elements. An empty collection has no block.
+    fn block_header(&mut self, count: usize) {
         if count > 0 {
             self.long(count as i64);
         }
     }
 
-    fn sized(&mut self, bytes: &[u8]) {
+    fn length_prefixed(&mut self, bytes: &[u8]) {
         self.long(bytes.len() as i64);
         self.out.extend_from_slice(bytes);
     }
@@ -245,36 +247,36 @@ impl Writer<'_> {
     }
 }
 
-/// A date or a moment is text, or the number of its units.
+/// Parses an integer. A date or timestamp can be a string or a number of units.
 fn number(input: JsonInput<'_>, logical: LogicalType) -> Result<i64> {
     let (nanoseconds, unit) = match logical {
-        LogicalType::Timestamp(unit) if input.is_text() => (input.moment()?, unit),
+        LogicalType::Timestamp(unit) if input.is_text() => (input.timestamp_nanos()?, unit),
         LogicalType::Date if input.is_text() => {
             let text = input.text()?;
             let date = text.parse::<Date>().ok().filter(|date| date.to_string() == text);
             let at = date.and_then(|date| Offset::UTC.to_timestamp(date.at(0, 0, 0, 0)).ok());
-            let at = at.ok_or_else(|| input.is_not("a date such as 2030-01-31"))?;
+            let at = at.ok_or_else(|| input.expected("a date such as 2030-01-31"))?;
             (at.as_nanosecond(), DAY_NANOSECONDS)
         }
-        _ => return input.whole(),
+        _ => return input.integer(),
     };
     let units = i64::try_from(nanoseconds / unit)
         .ok()
         .filter(|_| nanoseconds % unit == 0);
-    units.ok_or_else(|| input.is_not(&format!("a time in whole units of {unit} ns")))
+    units.ok_or_else(|| input.expected(&format!("a time in whole units of {unit} ns")))
 }
 
-/// In as few bytes as keep its sign.
+/// Encodes the unscaled value in the shortest two's complement form.
 fn decimal(input: JsonInput<'_>, scale: usize, limit: Option<Limit>) -> Result<Vec<u8>> {
     let unscaled = input.scaled(scale);
-    let unscaled = unscaled.ok_or_else(|| input.is_not(&format!("a number with at most {scale} decimal places")))?;
+    let unscaled = unscaled.ok_or_else(|| input.expected(&format!("a number with at most {scale} decimal places")))?;
     if let Some(Limit::Precision(digits)) = limit
         && unscaled
             .unsigned_abs()
             .checked_ilog10()
             .is_some_and(|log| u64::from(log) >= digits)
     {
-        return Err(input.is_not(&format!("a number with precision {digits} and scale {scale}")));
+        return Err(input.expected(&format!("a number with precision {digits} and scale {scale}")));
     }
     let spare = (unscaled ^ (unscaled >> 127)).leading_zeros() - 1;
     Ok(unscaled.to_be_bytes()[spare as usize / 8..].to_vec())

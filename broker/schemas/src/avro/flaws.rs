@@ -1,4 +1,5 @@
-//! Finds what Confluent's registry refuses in a new schema. Parsing accepts all of it, because stored schemas may have it.
+//! Finds defects for which Confluent's registry rejects a new schema. The parser accepts them, because stored schemas
+//! may have them.
 
 use std::collections::HashMap;
 
@@ -7,15 +8,15 @@ use super::{Field, Id, Type, is_primitive};
 use crate::WorkBudget;
 use crate::json_tree::{Style, Tree};
 use crate::schema::Flaws;
-use crate::validation_error::{Result, clipped, deeper};
+use crate::validation_error::{Result, clipped, descend};
 
 impl Document<'_> {
     pub(super) fn flaws(&self) -> Flaws {
         let (mut flaws, budget) = (Flaws::default(), &mut WorkBudget::for_bytes(0));
-        for (id, of) in self.avro.types.iter().enumerate().skip(self.first) {
-            let Some(name) = of.name() else { continue };
+        for (id, ty) in self.avro.types.iter().enumerate().skip(self.first_local) {
+            let Some(name) = ty.name() else { continue };
             let mut names: Vec<_> = name.full.split('.').collect();
-            match of {
+            match ty {
                 _ if is_primitive(&name.full) => {
                     flaws.fatal = Some(format!("a type cannot be named after the primitive '{}'", name.full));
                 }
@@ -26,7 +27,7 @@ impl Document<'_> {
                 Type::Record(_, fields) => {
                     for (field, json) in fields.iter().zip(self.fields(id)) {
                         names.push(&field.name);
-                        self.field(field, json, &mut flaws, budget);
+                        self.check_field(field, json, &mut flaws, budget);
                     }
                 }
                 _ => {}
@@ -43,7 +44,7 @@ impl Document<'_> {
         self.objects.get(&record).map_or(&[], |json| list(json, "fields"))
     }
 
-    fn field(&self, field: &Field, json: &Tree, flaws: &mut Flaws, budget: &mut WorkBudget) {
+    fn check_field(&self, field: &Field, json: &Tree, flaws: &mut Flaws, budget: &mut WorkBudget) {
         let is_order = |order: &str| ["ascending", "descending", "ignore"].contains(&&*order.to_lowercase());
         if json.get("order").is_some_and(|it| !it.text().is_some_and(is_order)) {
             flaws.fatal = Some(format!(
@@ -52,33 +53,36 @@ impl Document<'_> {
             ));
         }
         let Some(default) = json.get("default") else { return };
-        let of = &self.avro.types[field.of];
+        let ty = &self.avro.types[field.ty];
         let is_number = |text: &str| {
             ["NaN", "Infinity", "-Infinity"].contains(&text) || text.trim().parse().is_ok_and(f64::is_finite)
         };
-        let (flaw, is_valid) = match (of, default) {
+        let (flaw, is_valid) = match (ty, default) {
             (Type::Float | Type::Double, Tree::Text(text)) => (&mut flaws.fatal, Ok(is_number(text))),
-            _ => (&mut flaws.default, self.is_value(field.of, default, budget, 0)),
+            _ => (&mut flaws.default, self.is_valid_value(field.ty, default, budget, 0)),
         };
         if is_valid != Ok(true) {
-            let (sorts, fraction) = (false, str::to_owned);
-            let shown = default.written(Style { sorts, fraction });
+            let (sort_keys, fraction) = (false, str::to_owned);
+            let shown = default.to_json(Style { sort_keys, fraction });
             let (name, shown) = (&field.name, clipped(&shown));
             flaw.get_or_insert_with(|| {
-                format!("invalid default for field {name}: {shown} is not a valid {}", of.word())
+                format!(
+                    "invalid default for field {name}: {shown} is not a valid {}",
+                    ty.type_name()
+                )
             });
         }
     }
 
-    fn is_value(&self, of: Id, value: &Tree, budget: &mut WorkBudget, depth: usize) -> Result<bool> {
+    fn is_valid_value(&self, ty: Id, value: &Tree, budget: &mut WorkBudget, depth: usize) -> Result<bool> {
         budget.spend(1 + value.members().len() as u64)?;
-        budget.spend(self.fields(of).iter().map(|it| it.members().len() as u64).sum())?;
-        let depth = deeper(depth)?;
+        budget.spend(self.fields(ty).iter().map(|it| it.members().len() as u64).sum())?;
+        let depth = descend(depth)?;
         let mut any_is = |wanted: bool, each: &mut dyn Iterator<Item = (Id, &Tree)>| {
-            let mut each = each.map(|(of, value)| self.is_value(of, value, budget, depth));
+            let mut each = each.map(|(ty, value)| self.is_valid_value(ty, value, budget, depth));
             each.find(|found| *found != Ok(!wanted)).unwrap_or(Ok(!wanted))
         };
-        Ok(match (&self.avro.types[of], value) {
+        Ok(match (&self.avro.types[ty], value) {
             (Type::Null, Tree::Literal(word)) => word == "null",
             (Type::Boolean, Tree::Literal(word)) => word.parse::<bool>().is_ok(),
             (Type::Int(_), Tree::Literal(word)) => word.parse::<i32>().is_ok(),
@@ -86,15 +90,15 @@ impl Document<'_> {
             (Type::Float | Type::Double, Tree::Literal(word)) => word.parse::<f64>().is_ok(),
             (Type::Bytes(_) | Type::String | Type::Fixed(..) | Type::Enum { .. }, Tree::Text(_)) => true,
             (Type::Union(branches), _) => any_is(true, &mut branches.iter().map(|it| (*it, value)))?,
-            (Type::Array(of), Tree::List(elements)) => any_is(false, &mut elements.iter().map(|it| (*of, it)))?,
-            (Type::Map(of), Tree::Object(members)) => any_is(false, &mut members.iter().map(|it| (*of, &it.1)))?,
+            (Type::Array(ty), Tree::List(elements)) => any_is(false, &mut elements.iter().map(|it| (*ty, it)))?,
+            (Type::Map(ty), Tree::Object(members)) => any_is(false, &mut members.iter().map(|it| (*ty, &it.1)))?,
             (Type::Record(_, fields), Tree::Object(members)) => {
                 let given: HashMap<_, _> = members.iter().map(|(name, value)| (name, value)).collect();
                 // A field with no value and no default fails as an invalid literal.
                 let missing = Tree::Literal(String::new());
-                let mut each = fields.iter().zip(self.fields(of)).map(|(field, json)| {
+                let mut each = fields.iter().zip(self.fields(ty)).map(|(field, json)| {
                     let value = given.get(&field.name).copied().or(json.get("default"));
-                    (field.of, value.unwrap_or(&missing))
+                    (field.ty, value.unwrap_or(&missing))
                 });
                 any_is(false, &mut each)?
             }

@@ -1,4 +1,5 @@
-//! Avro: its schemas ([`parse`], [`canonical`]), its binary encoding ([`decode`], [`encode`]), and its rules of resolution ([`compatibility`]).
+//! Avro schemas ([`parse`], [`canonical`]), binary encoding ([`decode`], [`encode`]) and schema resolution
+//! ([`compatibility`]).
 
 mod canonical;
 mod compatibility;
@@ -12,10 +13,10 @@ use std::collections::HashMap;
 
 use crate::schema::Flaws;
 
-/// The place of a type among those of its schema.
+/// An index into [`Avro::types`].
 type Id = usize;
 
-/// A schema: types that name each other by their places.
+/// A parsed schema: a list of types that refer to each other by index.
 pub(crate) struct Avro {
     types: Vec<Type>,
     root: Id,
@@ -51,19 +52,20 @@ enum Type {
 enum LogicalType {
     None,
     Date,
-    /// With the nanoseconds of its unit.
+    /// Holds the nanoseconds per unit.
     Timestamp(i128),
-    /// With its scale.
+    /// Holds the scale.
     Decimal(usize),
 }
 
-/// What a logical type allows of the type that carries it. Readers that know it fail at more.
+/// A constraint that a logical type puts on its underlying type. Readers that support the logical type fail on values
+/// that violate it.
 #[derive(Clone, Copy)]
 enum Limit {
     Uuid,
-    /// With the units of a day.
+    /// Holds the number of units per day.
     TimeOfDay(i64),
-    /// With the digits of a decimal.
+    /// Holds a decimal's maximum number of digits.
     Precision(u64),
 }
 
@@ -76,10 +78,10 @@ struct Name {
 struct Field {
     name: String,
     aliases: Vec<String>,
-    of: Id,
-    /// Also an invalid one, as in Avro's own compatibility check.
+    ty: Id,
+    /// True even if the default is invalid, as in Avro's own compatibility check.
     has_default: bool,
-    /// As JSON, if it has a valid one.
+    /// The default as JSON, if it is valid.
     default: Option<String>,
 }
 
@@ -91,8 +93,8 @@ impl Type {
         }
     }
 
-    /// Its name or its kind: no union has two with the same.
-    fn word(&self) -> &str {
+    /// The full name of a named type, otherwise its kind. Must be unique within a union.
+    fn type_name(&self) -> &str {
         match self {
             Type::Null => "null",
             Type::Boolean => "boolean",
@@ -114,12 +116,12 @@ fn is_primitive(name: &str) -> bool {
     ["null", "boolean", "int", "long", "float", "double", "bytes", "string"].contains(&name)
 }
 
-/// A name's namespace, and the rest.
-fn split(full: &str) -> (&str, &str) {
+/// Splits a full name into namespace and short name.
+fn split_name(full: &str) -> (&str, &str) {
     full.rsplit_once('.').unwrap_or(("", full))
 }
 
-/// The full name of what is called so within a namespace.
+/// Resolves `name` to a full name, relative to `namespace`.
 fn qualified(name: &str, namespace: &str) -> String {
     match name.contains('.') || namespace.is_empty() {
         true => name.trim_start_matches('.').to_owned(),

@@ -1,19 +1,19 @@
-//! From the JSON of a schema to its types. It recurses as deep as the JSON is, which its parser bounds.
+//! Parses a schema's JSON into types. Recursion is bounded by the JSON parser's depth limit.
 
 use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
 use super::canonical::{Document, Form};
-use super::{Avro, Field, Id, Limit, LogicalType, Name, Type, qualified, spelling, split};
+use super::{Avro, Field, Id, Limit, LogicalType, Name, Type, qualified, spelling, split_name};
 use crate::json_tree::{self, Tree};
 use crate::schema::{Flaws, Forms};
 use crate::validation_error::clipped;
 use crate::{Invalid, Source};
 
-/// Bytes of a name or a namespace.
+/// Maximum length of a name or namespace.
 const MAX_NAME_BYTES: usize = 512;
-/// Decimals with more digits behind the point are shown as their bytes.
+/// Decimals with a larger scale are rendered as bytes.
 const MAX_SCALE: u64 = 38;
 
 type Object = Map<String, Value>;
@@ -23,21 +23,21 @@ struct Parser {
     types: Vec<Type>,
     named: HashMap<String, Id>,
     limits: HashMap<Id, Limit>,
-    /// The first type of the text that is being read. It may define anew what an earlier text has.
-    first: Id,
+    /// The first type of the document being parsed. A document may redefine the types of earlier documents.
+    first_local: Id,
 }
 
 impl Avro {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
         let (mut parser, mut trees) = (Parser::default(), Vec::new());
         for Source { name, text } in sources {
-            let read = parser.text(text);
+            let read = parser.parse_document(text);
             let (id, _, tree) =
                 read.map_err(|problem| Invalid(format!("the reference '{}': {problem}", clipped(name))))?;
             trees.push((id, tree));
         }
         let referenced: Vec<_> = trees.iter().map(|(id, _)| *id).collect();
-        let (root, json, tree) = parser.text(text).map_err(Invalid)?;
+        let (root, json, tree) = parser.parse_document(text).map_err(Invalid)?;
         trees.push((root, tree));
         let mut avro = Avro {
             types: parser.types,
@@ -49,10 +49,10 @@ impl Avro {
         let mut document = Document {
             avro: &avro,
             objects: HashMap::new(),
-            first: parser.first,
+            first_local: parser.first_local,
         };
         trees.iter().for_each(|(id, tree)| document.add(*id, tree));
-        let text = spelling::of(&json);
+        let text = spelling::legacy_text(&json);
         let write = |form, referenced| document.write(form, referenced).unwrap_or_else(|| text.clone());
         let forms = Forms {
             canonical: [Form::Canonical, Form::Normalized].map(|form| write(form, &referenced)),
@@ -66,15 +66,15 @@ impl Avro {
 }
 
 impl Parser {
-    fn text(&mut self, text: &str) -> Result<(Id, Value, Tree), String> {
+    fn parse_document(&mut self, text: &str) -> Result<(Id, Value, Tree), String> {
         let (json, tree) = json_tree::parse(&json_tree::without_comments(text))?;
-        self.first = self.types.len();
-        Ok((self.of(&json, "")?, json, tree))
+        self.first_local = self.types.len();
+        Ok((self.parse_type(&json, "")?, json, tree))
     }
 
-    fn of(&mut self, json: &Value, namespace: &str) -> Result<Id, String> {
+    fn parse_type(&mut self, json: &Value, namespace: &str) -> Result<Id, String> {
         match json {
-            Value::String(name) => self.called(name, namespace, LogicalType::None),
+            Value::String(name) => self.resolve_name(name, namespace, LogicalType::None),
             Value::Array(branches) => self.union(branches, namespace),
             Value::Object(object) => {
                 let id = self.object(object, namespace)?;
@@ -85,7 +85,7 @@ impl Parser {
         }
     }
 
-    fn called(&mut self, name: &str, namespace: &str, logical: LogicalType) -> Result<Id, String> {
+    fn resolve_name(&mut self, name: &str, namespace: &str, logical: LogicalType) -> Result<Id, String> {
         Ok(self.add(match name {
             "null" => Type::Null,
             "boolean" => Type::Boolean,
@@ -109,63 +109,64 @@ impl Parser {
     }
 
     fn union(&mut self, branches: &[Value], namespace: &str) -> Result<Id, String> {
-        let ids = branches.iter().map(|branch| self.of(branch, namespace));
+        let ids = branches.iter().map(|branch| self.parse_type(branch, namespace));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
         if branches.iter().any(Value::is_array) {
             return Err("a union cannot directly contain a union".to_owned());
         }
-        once("a union contains", ids.iter().map(|id| self.types[*id].word()))?;
+        check_unique("a union contains", ids.iter().map(|id| self.types[*id].type_name()))?;
         Ok(self.add(Type::Union(ids)))
     }
 
     fn object(&mut self, object: &Object, namespace: &str) -> Result<Id, String> {
-        let made = match text(object, "type")? {
-            "array" => Type::Array(self.of(member(object, "items")?, namespace)?),
-            "map" => Type::Map(self.of(member(object, "values")?, namespace)?),
+        let ty = match string_member(object, "type")? {
+            "array" => Type::Array(self.parse_type(member(object, "items")?, namespace)?),
+            "map" => Type::Map(self.parse_type(member(object, "values")?, namespace)?),
             "record" | "error" => return self.record(object, name(object, namespace)?),
             "enum" => enumeration(object, name(object, namespace)?)?,
             "fixed" => {
                 let size = member(object, "size")?
                     .as_u64()
                     .ok_or("'size' must be a non-negative integer")?;
-                Type::Fixed(name(object, namespace)?, size, logical(object))
+                Type::Fixed(name(object, namespace)?, size, logical_type(object))
             }
-            other => return self.called(other, namespace, logical(object)),
+            other => return self.resolve_name(other, namespace, logical_type(object)),
         };
-        self.define(made)
+        self.define(ty)
     }
 
     fn record(&mut self, object: &Object, name: Name) -> Result<Id, String> {
-        // Its fields may name it.
+        // Define the record first, because its fields may refer to it.
         let id = self.define(Type::Record(name.clone(), Vec::new()))?;
         let listed = member(object, "fields")?
             .as_array()
             .ok_or("'fields' must be an array")?;
-        let fields = listed.iter().map(|field| self.field(field, split(&name.full).0));
+        let fields = listed.iter().map(|field| self.field(field, split_name(&name.full).0));
         let fields = fields.collect::<Result<Vec<_>, _>>()?;
-        once("a record has the field", fields.iter().map(|field| &*field.name))?;
+        check_unique("a record has the field", fields.iter().map(|field| &*field.name))?;
         self.types[id] = Type::Record(name, fields);
         Ok(id)
     }
 
     fn field(&mut self, json: &Value, namespace: &str) -> Result<Field, String> {
         let object = json.as_object().ok_or("a field must be an object")?;
-        let name = identifier(text(object, "name")?)?.to_owned();
-        let of = member(object, "type").and_then(|json| self.of(json, namespace));
-        let of = of.map_err(|problem| format!("field {name}: {problem}"))?;
-        let default = object.get("default").filter(|value| self.is_default(of, value));
+        let name = identifier(string_member(object, "name")?)?.to_owned();
+        let ty = member(object, "type").and_then(|json| self.parse_type(json, namespace));
+        let ty = ty.map_err(|problem| format!("field {name}: {problem}"))?;
+        let default = object.get("default").filter(|value| self.is_valid_default(ty, value));
         Ok(Field {
             name,
-            aliases: texts(object, "aliases")?,
-            of,
+            aliases: string_list(object, "aliases")?,
+            ty,
             has_default: object.contains_key("default"),
             default: default.map(Value::to_string),
         })
     }
 
-    /// Schemas in use have defaults of another type than their field's. They are taken, and such a default is never written.
-    fn is_default(&self, of: Id, value: &Value) -> bool {
-        match &self.types[of] {
+    /// Real-world schemas have defaults that do not match the field's type. Such a schema is accepted, but the default
+    /// is never encoded.
+    fn is_valid_default(&self, ty: Id, value: &Value) -> bool {
+        match &self.types[ty] {
             Type::Null => value.is_null(),
             Type::Boolean => value.is_boolean(),
             Type::Int(_) | Type::Long(_) => value.is_i64(),
@@ -173,31 +174,31 @@ impl Parser {
             Type::Bytes(_) | Type::String | Type::Fixed(..) | Type::Enum { .. } => value.is_string(),
             Type::Array(_) => value.is_array(),
             Type::Map(_) | Type::Record(..) => value.is_object(),
-            Type::Union(branches) => branches.iter().any(|branch| self.is_default(*branch, value)),
+            Type::Union(branches) => branches.iter().any(|branch| self.is_valid_default(*branch, value)),
         }
     }
 
-    fn define(&mut self, made: Type) -> Result<Id, String> {
-        if let Some(name) = made.name()
+    fn define(&mut self, ty: Type) -> Result<Id, String> {
+        if let Some(name) = ty.name()
             && let Some(before) = self.named.insert(name.full.clone(), self.types.len())
-            && before >= self.first
+            && before >= self.first_local
         {
             return Err(format!("the type '{}' is defined twice", name.full));
         }
-        Ok(self.add(made))
+        Ok(self.add(ty))
     }
 
-    fn add(&mut self, made: Type) -> Id {
-        self.types.push(made);
+    fn add(&mut self, ty: Type) -> Id {
+        self.types.push(ty);
         self.types.len() - 1
     }
 }
 
 fn enumeration(object: &Object, name: Name) -> Result<Type, String> {
     member(object, "symbols")?;
-    let symbols = texts(object, "symbols")?;
+    let symbols = string_list(object, "symbols")?;
     symbols.iter().try_for_each(|symbol| identifier(symbol).map(drop))?;
-    once("an enum has", symbols.iter().map(String::as_str))?;
+    check_unique("an enum has", symbols.iter().map(String::as_str))?;
     let default = object.get("default").and_then(Value::as_str);
     if default.is_some_and(|default| !symbols.iter().any(|symbol| symbol == default)) {
         return Err(format!("the default of '{}' is not one of its symbols", name.full));
@@ -209,18 +210,18 @@ fn enumeration(object: &Object, name: Name) -> Result<Type, String> {
     })
 }
 
-fn name(object: &Object, around: &str) -> Result<Name, String> {
-    let namespace = object.get("namespace").and_then(Value::as_str).unwrap_or(around);
-    let full = qualified(text(object, "name")?, namespace);
-    if split(&full).0.len() > MAX_NAME_BYTES {
+fn name(object: &Object, enclosing: &str) -> Result<Name, String> {
+    let namespace = object.get("namespace").and_then(Value::as_str).unwrap_or(enclosing);
+    let full = qualified(string_member(object, "name")?, namespace);
+    if split_name(&full).0.len() > MAX_NAME_BYTES {
         return Err(format!("a namespace has more than {MAX_NAME_BYTES} bytes"));
     }
-    identifier(split(&full).1)?;
-    let aliases = texts(object, "aliases")?;
+    identifier(split_name(&full).1)?;
+    let aliases = string_list(object, "aliases")?;
     Ok(Name { full, aliases })
 }
 
-fn logical(object: &Object) -> LogicalType {
+fn logical_type(object: &Object) -> LogicalType {
     let scale = object.get("scale").and_then(Value::as_u64).unwrap_or(0);
     match object.get("logicalType").and_then(Value::as_str) {
         Some("date") => LogicalType::Date,
@@ -243,8 +244,8 @@ fn limit(object: &Object) -> Option<Limit> {
 }
 
 fn identifier(name: &str) -> Result<&str, String> {
-    let begins_well = name.starts_with(|first: char| first.is_alphabetic() || first == '_');
-    match begins_well && name.len() <= MAX_NAME_BYTES && name.chars().all(|it| it.is_alphanumeric() || it == '_') {
+    let valid_start = name.starts_with(|first: char| first.is_alphabetic() || first == '_');
+    match valid_start && name.len() <= MAX_NAME_BYTES && name.chars().all(|it| it.is_alphanumeric() || it == '_') {
         true => Ok(name),
         false => Err(format!(
             "invalid name '{}': use up to {MAX_NAME_BYTES} letters, digits and '_', not starting with a digit",
@@ -253,22 +254,22 @@ fn identifier(name: &str) -> Result<&str, String> {
     }
 }
 
-fn once<'n>(has: &str, mut names: impl Iterator<Item = &'n str>) -> Result<(), String> {
+fn check_unique<'n>(context: &str, mut names: impl Iterator<Item = &'n str>) -> Result<(), String> {
     let mut seen = HashSet::new();
-    let twice = names.find(|name| !seen.insert(*name));
-    twice.map_or(Ok(()), |name| Err(format!("{has} '{name}' twice")))
+    let duplicate = names.find(|name| !seen.insert(*name));
+    duplicate.map_or(Ok(()), |name| Err(format!("{context} '{name}' twice")))
 }
 
 fn member<'o>(object: &'o Object, name: &str) -> Result<&'o Value, String> {
     object.get(name).ok_or_else(|| format!("'{name}' is missing"))
 }
 
-fn text<'o>(object: &'o Object, name: &str) -> Result<&'o str, String> {
+fn string_member<'o>(object: &'o Object, name: &str) -> Result<&'o str, String> {
     let text = member(object, name)?.as_str();
     text.ok_or_else(|| format!("'{name}' must be a string"))
 }
 
-fn texts(object: &Object, name: &str) -> Result<Vec<String>, String> {
+fn string_list(object: &Object, name: &str) -> Result<Vec<String>, String> {
     let Some(list) = object.get(name) else {
         return Ok(Vec::new());
     };

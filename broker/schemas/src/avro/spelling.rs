@@ -3,15 +3,15 @@
 
 use serde_json::{Map, Value};
 
-use super::{is_primitive, qualified, split};
+use super::{is_primitive, qualified, split_name};
 use crate::json_writer::JsonWriter;
 
-/// What comes first in a type, and in a field. The rest is sorted.
-const OF_TYPE: [&str; 4] = ["type", "name", "namespace", "doc"];
-const OF_FIELD: [&str; 4] = ["name", "type", "doc", "default"];
+/// Attributes that are written first in a type and in a field. The rest are sorted.
+const TYPE_ATTRIBUTES: [&str; 4] = ["type", "name", "namespace", "doc"];
+const FIELD_ATTRIBUTES: [&str; 4] = ["name", "type", "doc", "default"];
 
-/// The text of a schema that has been parsed.
-pub(super) fn of(json: &Value) -> String {
+/// `json` must be a valid schema.
+pub(super) fn legacy_text(json: &Value) -> String {
     let mut out = JsonWriter::text();
     write(json, "", &mut out);
     out.finish()
@@ -19,7 +19,7 @@ pub(super) fn of(json: &Value) -> String {
 
 fn write(json: &Value, namespace: &str, out: &mut JsonWriter) {
     match json {
-        Value::String(name) => match split(name) {
+        Value::String(name) => match split_name(name) {
             (own, short) if own == namespace && !is_primitive(short) => out.string(short),
             _ => out.string(name),
         },
@@ -37,14 +37,14 @@ fn write(json: &Value, namespace: &str, out: &mut JsonWriter) {
     }
 }
 
-fn write_type(object: &Map<String, Value>, around: &str, out: &mut JsonWriter) {
+fn write_type(object: &Map<String, Value>, enclosing: &str, out: &mut JsonWriter) {
     let text = |name| object.get(name).and_then(Value::as_str);
     let kind = text("type").unwrap_or_default();
     let is_named = ["record", "error", "enum", "fixed"].contains(&kind);
-    let full = qualified(text("name").unwrap_or_default(), text("namespace").unwrap_or(around));
-    let (namespace, short) = if is_named { split(&full) } else { (around, "") };
+    let full = qualified(text("name").unwrap_or_default(), text("namespace").unwrap_or(enclosing));
+    let (namespace, short) = if is_named { split_name(&full) } else { (enclosing, "") };
     out.raw('{');
-    for (name, value) in in_order(object, &OF_TYPE) {
+    for (name, value) in sorted_members(object, &TYPE_ATTRIBUTES) {
         if is_named && name == "namespace" {
             continue;
         }
@@ -52,7 +52,7 @@ fn write_type(object: &Map<String, Value>, around: &str, out: &mut JsonWriter) {
         match (kind, name) {
             (_, "name") if is_named => {
                 out.string(short);
-                if namespace != around {
+                if namespace != enclosing {
                     out.member("namespace");
                     out.string(namespace);
                 }
@@ -70,7 +70,7 @@ fn write_fields(fields: &Value, namespace: &str, out: &mut JsonWriter) {
     for field in fields.as_array().into_iter().flatten().filter_map(Value::as_object) {
         out.element();
         out.raw('{');
-        for (name, value) in in_order(field, &OF_FIELD) {
+        for (name, value) in sorted_members(field, &FIELD_ATTRIBUTES) {
             out.member(name);
             match name {
                 "type" => write(value, namespace, out),
@@ -82,7 +82,7 @@ fn write_fields(fields: &Value, namespace: &str, out: &mut JsonWriter) {
     out.raw(']');
 }
 
-fn in_order<'o>(object: &'o Map<String, Value>, first: &[&str]) -> Vec<(&'o str, &'o Value)> {
+fn sorted_members<'o>(object: &'o Map<String, Value>, first: &[&str]) -> Vec<(&'o str, &'o Value)> {
     let mut members: Vec<_> = object.iter().map(|(name, value)| (name.as_str(), value)).collect();
     members.sort_by_key(|(name, _)| (first.iter().position(|it| it == name).unwrap_or(first.len()), *name));
     members

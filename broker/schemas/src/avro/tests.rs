@@ -16,7 +16,7 @@ fn check(schema: &Schema, payload: &[u8]) -> Result<(), ValidationError> {
 }
 
 #[test]
-fn what_a_reader_can_read() {
+fn compatibility_follows_avro_resolution_rules() {
     let of = |kind: &str| json!({"name": "a", "type": kind});
     let symbols = |symbols: Value| json!({"type": "enum", "name": "E", "symbols": symbols});
     let fixed = |name: &str, size: u8| json!({"type": "fixed", "name": name, "size": size});
@@ -107,7 +107,7 @@ fn what_a_reader_can_read() {
 }
 
 #[test]
-fn what_is_no_schema_says_why() {
+fn rejects_invalid_schemas_with_reason() {
     let twice = json!([{"name": "a", "type": "int"}, {"name": "a", "type": "int"}]);
     for (json, why) in [
         (json!("Other"), "not defined"),
@@ -129,7 +129,7 @@ fn what_is_no_schema_says_why() {
 }
 
 #[test]
-fn spellings_come_to_one_text() {
+fn equivalent_spellings_produce_same_text() {
     let long = json!({"fields": [{"type": ["null", "x.R"], "name": "a"}, {"name": "b", "type": {"type": "int"}}], "name": "x.R", "type": "record"});
     let text = r#"{"type":"record","name":"R","namespace":"x","fields":[{"name":"a","type":["null","R"]},{"name":"b","type":"int"}]}"#;
     assert_eq!(avro(long).text(), text);
@@ -138,7 +138,7 @@ fn spellings_come_to_one_text() {
 }
 
 #[test]
-fn values_are_shown_as_people_read_them() {
+fn decodes_values_to_readable_json() {
     let logical = |kind: &str, logical: &str| json!({"type": kind, "logicalType": logical, "precision": 4, "scale": 2});
     for (json, payload, shown) in [
         (json!(["null", "string"]), &[2, 2, b'"'][..], r#""\"""#),
@@ -166,7 +166,7 @@ fn values_are_shown_as_people_read_them() {
 }
 
 #[test]
-fn hostile_values_end_soon() {
+fn malicious_values_hit_work_and_depth_limits() {
     let huge = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
     assert_eq!(
         check(&avro(json!({"type": "array", "items": "null"})), &huge),
@@ -185,9 +185,9 @@ fn hostile_values_end_soon() {
 }
 
 proptest! {
-    /// What is taken here Apache's library reads to its last byte, and it is shown as JSON.
+    /// Apache's library fully consumes every payload that we accept, and the payload decodes to valid JSON.
     #[test]
-    fn what_is_taken_is_read_by_others(payload in prop::collection::vec(0..5u8, 3..8)) {
+    fn apache_avro_reads_every_accepted_payload(payload in prop::collection::vec(0..5u8, 3..8)) {
         let json = record(json!([
             {"name": "a", "type": ["null", "string", {"type": "enum", "name": "E", "symbols": ["A", "B"]}]},
             {"name": "b", "type": {"type": "array", "items": "int"}},
@@ -204,8 +204,8 @@ proptest! {
     }
 }
 
-/// What a field of this type is after it was written and read, or why it is refused.
-fn written(of: &Value, json: &str) -> String {
+/// Encodes and decodes a field of this type. Returns the resulting row or the error message.
+fn round_trip(of: &Value, json: &str) -> String {
     let (schema, budget) = (
         avro(record(json!([{"name": "a", "type": of}]))),
         &mut WorkBudget::for_bytes(0),
@@ -217,7 +217,7 @@ fn written(of: &Value, json: &str) -> String {
 }
 
 #[test]
-fn rows_are_written_whole_or_refused() {
+fn encodes_rows_losslessly_or_rejects_them() {
     let logical =
         |kind: &str, logical: &str| json!({"type": kind, "logicalType": logical, "precision": 22, "scale": 2});
     let (decimal, millis) = (logical("bytes", "decimal"), logical("long", "timestamp-millis"));
@@ -263,13 +263,13 @@ fn rows_are_written_whole_or_refused() {
             "too deeply",
         ),
     ] {
-        let written = written(of, json);
+        let written = round_trip(of, json);
         assert!(written.contains(told), "{of} of {json}: {written}");
     }
 }
 
 #[test]
-fn a_union_keeps_a_value_as_it_is_or_refuses_it() {
+fn union_prefers_exact_branch_and_rejects_ambiguity() {
     let at = json!({"name": "at", "type": "int"});
     let named = |name: &str, fields: Value| json!({"type": "record", "name": name, "fields": fields});
     let (on, off) = (named("On", json!([at])), named("Off", json!([at])));
@@ -282,7 +282,7 @@ fn a_union_keeps_a_value_as_it_is_or_refuses_it() {
         (json!([more, on]), r#"{"at":1}"#),
         (json!([on, text]), r#"{"at":1}"#),
     ] {
-        assert_eq!(written(&of, json), format!(r#"{{"a":{json}}}"#), "{of}");
+        assert_eq!(round_trip(&of, json), format!(r#"{{"a":{json}}}"#), "{of}");
     }
     for (of, json, told) in [
         (json!(["string", "float"]), "0.123456789012", ":0.12345679}"),
@@ -293,15 +293,14 @@ fn a_union_keeps_a_value_as_it_is_or_refuses_it() {
             "at a: the value matches both On and Off",
         ),
     ] {
-        let written = written(&of, json);
+        let written = round_trip(&of, json);
         assert!(written.contains(told), "{of} of {json}: {written}");
     }
 }
 
 proptest! {
-    /// Apache's library reads what is written here, and it is shown as it was given.
     #[test]
-    fn what_is_written_is_read_by_others(a: Option<String>, b: Vec<i64>, c: std::collections::BTreeMap<String, bool>) {
+    fn encoded_rows_round_trip_through_apache_avro(a: Option<String>, b: Vec<i64>, c: std::collections::BTreeMap<String, bool>) {
         let json = record(json!([
             {"name": "a", "type": ["null", "string"]},
             {"name": "b", "type": {"type": "array", "items": "long"}},

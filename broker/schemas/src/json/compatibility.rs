@@ -10,13 +10,13 @@ use std::collections::{HashMap, HashSet};
 
 use super::outline::Part;
 use super::{Id, Json, NEVER, Node};
-use crate::validation_error::{Result, deeper, mismatch};
+use crate::validation_error::{Result, descend, mismatch};
 use crate::{ValidationError, WorkBudget};
 
-/// What it costs to compare and remember a pair.
+/// Budget cost of comparing and memoizing a pair.
 const PAIR_STEPS: u64 = 16;
 
-/// A part of a node of one of the two schemas.
+/// One part of a node in the reader's or the writer's schema.
 #[derive(Clone, Copy)]
 struct View<'c> {
     schema: &'c Json,
@@ -28,14 +28,15 @@ type Pair = [(*const Node, Part); 2];
 
 struct Comparison<'c> {
     budget: &'c mut WorkBudget,
-    /// Pairs that are compatible, or assumed to be while they are compared, so that recursion ends. The list has their order.
+    /// Pairs that are compatible, or assumed to be while they are compared, so that recursion terminates. `order` has
+    /// their insertion order.
     assumed: HashSet<Pair>,
     order: Vec<Pair>,
     depth: usize,
 }
 
 impl Json {
-    pub(crate) fn cannot_read(&self, writer: &Json, budget: impl Fn() -> WorkBudget) -> Result<Vec<String>> {
+    pub(crate) fn incompatibilities(&self, writer: &Json, budget: impl Fn() -> WorkBudget) -> Result<Vec<String>> {
         let structural = self.structural_conflicts(writer, &mut budget());
         if structural.as_ref().is_ok_and(Vec::is_empty) {
             return structural;
@@ -62,7 +63,7 @@ impl Json {
             id: schema.root,
             part: Part::Whole,
         });
-        reasons(comparison.reads(reader, writer))
+        reasons(comparison.compare(reader, writer))
     }
 }
 
@@ -71,14 +72,14 @@ impl<'c> View<'c> {
         &self.schema.nodes[self.id]
     }
 
-    fn to(self, id: Id) -> Self {
+    fn at(self, id: Id) -> Self {
         View {
             id,
-            ..self.with(Part::Whole)
+            ..self.with_part(Part::Whole)
         }
     }
 
-    fn with(self, part: Part) -> Self {
+    fn with_part(self, part: Part) -> Self {
         View { part, ..self }
     }
 
@@ -87,10 +88,10 @@ impl<'c> View<'c> {
         let mut depth = 0;
         loop {
             self = match (self.part, self.node().outline.parts.as_slice()) {
-                (Part::Whole, [only]) => self.with(*only),
+                (Part::Whole, [only]) => self.with_part(*only),
                 (Part::Reference(index), _) => {
-                    depth = deeper(depth)?;
-                    self.to(self.node().all_of[index])
+                    depth = descend(depth)?;
+                    self.at(self.node().all_of[index])
                 }
                 _ => return Ok(self),
             };
@@ -101,20 +102,20 @@ impl<'c> View<'c> {
         self.id != NEVER && self.node().outline.parts.is_empty()
     }
 
-    /// `AllOf`, `AnyOf` or `OneOf` with the subschemas, if it combines some.
+    /// Returns `AllOf`, `AnyOf` or `OneOf` with the subschemas, if this part is a combinator.
     fn combination(self) -> Option<(Part, Vec<Self>)> {
-        let (node, each) = (self.node(), |ids: &[Id]| ids.iter().map(|id| self.to(*id)).collect());
+        let (node, each) = (self.node(), |ids: &[Id]| ids.iter().map(|id| self.at(*id)).collect());
         Some(match self.part {
             Part::Whole if node.outline.parts.len() > 1 => (
                 Part::AllOf,
-                node.outline.parts.iter().map(|part| self.with(*part)).collect(),
+                node.outline.parts.iter().map(|part| self.with_part(*part)).collect(),
             ),
             Part::TypeList => (
                 Part::AnyOf,
                 node.outline
                     .listed
                     .iter()
-                    .map(|it| self.with(Part::Type(*it)))
+                    .map(|it| self.with_part(Part::Type(*it)))
                     .collect(),
             ),
             Part::AllOf => (Part::AllOf, each(&node.all_of[node.outline.references..])),
@@ -124,7 +125,7 @@ impl<'c> View<'c> {
         })
     }
 
-    fn described(self) -> String {
+    fn describe(self) -> String {
         match self.part {
             Part::Type(types) => types.to_string(),
             Part::Enum => "an enum".to_owned(),
@@ -140,7 +141,7 @@ impl<'c> View<'c> {
 }
 
 impl Comparison<'_> {
-    fn reads(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+    fn compare(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
         self.budget.spend(PAIR_STEPS)?;
         let (reader, writer) = (reader.resolved()?, writer.resolved()?);
         let pair = [reader, writer].map(|it| (std::ptr::from_ref(it.node()), it.part));
@@ -149,8 +150,8 @@ impl Comparison<'_> {
         }
         let before = self.order.len();
         self.order.push(pair);
-        self.depth = deeper(self.depth)?;
-        let outcome = self.parts(reader, writer);
+        self.depth = descend(self.depth)?;
+        let outcome = self.compare_parts(reader, writer);
         self.depth -= 1;
         if outcome.is_err() {
             // Later pairs may have relied on this one.
@@ -161,7 +162,7 @@ impl Comparison<'_> {
         outcome
     }
 
-    fn parts(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+    fn compare_parts(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
         let (reads, writes) = (reader.combination(), writer.combination());
         self.budget
             .spend(reads.iter().chain(&writes).map(|it| it.1.len() as u64).sum())?;
@@ -176,13 +177,13 @@ impl Comparison<'_> {
             _ => Vec::new(),
         };
         for (reader, writer) in candidates {
-            if holds(self.reads(reader, writer))? {
+            if is_compatible(self.compare(reader, writer))? {
                 return Ok(());
             }
         }
         let (reads, writes) = (reader.node(), writer.node());
         match (reader.part, writer.part) {
-            (Part::Type(wanted), Part::Type(written)) if wanted.meets(written) => {
+            (Part::Type(wanted), Part::Type(written)) if wanted.intersects(written) => {
                 self.keywords(reader, writer, wanted, written)
             }
             (Part::Enum, Part::Enum) | (Part::Const, Part::Const) => {
@@ -193,18 +194,18 @@ impl Comparison<'_> {
                 require(is_wider, "ENUM_ARRAY_NARROWED", "enum or const")
             }
             (Part::Not, Part::Not) => {
-                let [wanted, written] = [reader, writer].map(|it| it.to(it.node().not.unwrap_or(NEVER)));
-                require(holds(self.reads(written, wanted))?, "NOT_TYPE_EXTENDED", "not")
+                let [wanted, written] = [reader, writer].map(|it| it.at(it.node().not.unwrap_or(NEVER)));
+                require(
+                    is_compatible(self.compare(written, wanted))?,
+                    "NOT_TYPE_EXTENDED",
+                    "not",
+                )
             }
             (Part::Condition, Part::Condition) => Ok(()),
             _ if reads.outline.is_connect_bytes && writes.outline.is_connect_bytes => Ok(()),
             _ => Err(incompatible(
                 "TYPE_CHANGED",
-                format!(
-                    "the writer has {}, the reader {}",
-                    writer.described(),
-                    reader.described()
-                ),
+                format!("the writer has {}, the reader {}", writer.describe(), reader.describe()),
             )),
         }
     }
@@ -232,14 +233,15 @@ impl Comparison<'_> {
         )?;
         let (mut partners, mut unmatched) = (HashMap::new(), 0);
         for writer in 0..writes.len() {
-            unmatched += usize::from(!self.pair_off(writer, [reads, writes], &mut partners, &mut HashSet::new())?);
+            unmatched += usize::from(!self.find_match(writer, [reads, writes], &mut partners, &mut HashSet::new())?);
         }
         let is_paired = unmatched <= writes.len().saturating_sub(reads.len());
         require(is_paired, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", "changed subschema")
     }
 
-    /// Finds a reader for one writer by an augmenting path. `partners` has the writer of each reader that is taken.
-    fn pair_off(
+    /// Bipartite matching: finds a reader subschema for `writer` by an augmenting path. `partners` maps each matched
+    /// reader to its writer.
+    fn find_match(
         &mut self,
         writer: usize,
         [reads, writes]: [&[View<'_>]; 2],
@@ -250,13 +252,13 @@ impl Comparison<'_> {
         let start = writer.min(reads.len());
         for reader in (start..reads.len()).chain(0..start) {
             self.budget.spend(1)?;
-            if visited.contains(&reader) || !holds(self.reads(reads[reader], writes[writer]))? {
+            if visited.contains(&reader) || !is_compatible(self.compare(reads[reader], writes[writer]))? {
                 continue;
             }
             visited.insert(reader);
-            self.depth = deeper(self.depth)?;
+            self.depth = descend(self.depth)?;
             let is_free = match partners.get(&reader) {
-                Some(other) => self.pair_off(*other, [reads, writes], partners, visited)?,
+                Some(other) => self.find_match(*other, [reads, writes], partners, visited)?,
                 None => true,
             };
             self.depth -= 1;
@@ -270,7 +272,7 @@ impl Comparison<'_> {
 }
 
 /// Whether a comparison found no incompatibility. Running out of budget or depth stays an error.
-fn holds(outcome: Result<()>) -> Result<bool> {
+fn is_compatible(outcome: Result<()>) -> Result<bool> {
     match outcome {
         Ok(()) => Ok(true),
         Err(ValidationError::Wrong { .. }) => Ok(false),
@@ -278,7 +280,7 @@ fn holds(outcome: Result<()>) -> Result<bool> {
     }
 }
 
-/// The outcome of a comparison as messages.
+/// Converts a comparison's result to error messages.
 pub(super) fn reasons(outcome: Result<()>) -> Result<Vec<String>> {
     match outcome {
         Ok(()) => Ok(Vec::new()),

@@ -1,4 +1,4 @@
-//! From the JSON of a schema to its nodes. Each object that is reached becomes one, by a list and without recursion.
+//! Compiles a schema's JSON into nodes, one per reachable object. Uses a work list instead of recursion.
 
 use std::collections::HashMap;
 
@@ -8,25 +8,25 @@ use super::keywords::Keywords;
 use super::resolve::{Resolver, Scope};
 use super::{ANY, Id, Json, NEVER, Node, Pattern, Types};
 
-/// Nodes of one schema with its references.
+/// Maximum number of nodes in a schema, including its references.
 const MAX_NODES: usize = 100_000;
-/// What its patterns may take in memory.
-const PATTERNS_BYTES: usize = 128 << 20;
+/// Memory limit for all regular expressions of a schema.
+const MAX_PATTERN_MEMORY: usize = 128 << 20;
 
 pub(super) struct Compiler<'v> {
     pub(super) resolver: Resolver<'v>,
     nodes: Vec<Node>,
-    known: HashMap<*const Value, Id>,
-    waiting: Vec<(Id, &'v Value, Scope)>,
+    ids: HashMap<*const Value, Id>,
+    pending: Vec<(Id, &'v Value, Scope)>,
     patterns: Vec<Pattern>,
-    room: usize,
+    pattern_budget: usize,
 }
 
-/// `others`: its references, each with its name.
-pub(super) fn compile(root: &Value, others: &[(&str, Value)]) -> Result<Json, String> {
+/// `references` has the referenced schemas with their names.
+pub(super) fn compile(root: &Value, references: &[(&str, Value)]) -> Result<Json, String> {
     let mut resolver = Resolver::default();
     let scope = resolver.add("", root)?;
-    for (name, document) in others.iter().filter(|(name, _)| !name.is_empty()) {
+    for (name, document) in references.iter().filter(|(name, _)| !name.is_empty()) {
         resolver.add(name, document)?;
     }
     let never = Node {
@@ -36,13 +36,13 @@ pub(super) fn compile(root: &Value, others: &[(&str, Value)]) -> Result<Json, St
     let mut compiler = Compiler {
         resolver,
         nodes: vec![Node::default(), never],
-        known: HashMap::new(),
-        waiting: Vec::new(),
+        ids: HashMap::new(),
+        pending: Vec::new(),
         patterns: Vec::new(),
-        room: PATTERNS_BYTES,
+        pattern_budget: MAX_PATTERN_MEMORY,
     };
     let root = compiler.id_of(root, &scope)?;
-    while let Some((id, json, scope)) = compiler.waiting.pop() {
+    while let Some((id, json, scope)) = compiler.pending.pop() {
         let compiler = &mut compiler;
         let node = Keywords { compiler, json, scope }.node()?;
         compiler.nodes[id] = node;
@@ -52,7 +52,7 @@ pub(super) fn compile(root: &Value, others: &[(&str, Value)]) -> Result<Json, St
 }
 
 impl<'v> Compiler<'v> {
-    /// The node that this will be.
+    /// Returns the node id for `json`, and queues it for compilation if it is new.
     pub(super) fn id_of(&mut self, json: &'v Value, from: &Scope) -> Result<Id, String> {
         match json {
             Value::Bool(true) => return Ok(ANY),
@@ -65,12 +65,12 @@ impl<'v> Compiler<'v> {
                 ));
             }
         }
-        if let Some(id) = self.known.get(&std::ptr::from_ref(json)) {
+        if let Some(id) = self.ids.get(&std::ptr::from_ref(json)) {
             return Ok(*id);
         }
         let id = self.add(Node::default())?;
-        self.known.insert(std::ptr::from_ref(json), id);
-        self.waiting.push((id, json, self.resolver.scope(json, from)));
+        self.ids.insert(std::ptr::from_ref(json), id);
+        self.pending.push((id, json, self.resolver.scope(json, from)));
         Ok(id)
     }
 
@@ -83,10 +83,10 @@ impl<'v> Compiler<'v> {
     }
 
     pub(super) fn pattern(&mut self, text: &str) -> Result<usize, String> {
-        if let Some(place) = self.patterns.iter().position(|known| known.text == text) {
-            return Ok(place);
+        if let Some(index) = self.patterns.iter().position(|known| known.text == text) {
+            return Ok(index);
         }
-        self.patterns.push(Pattern::new(text, &mut self.room)?);
+        self.patterns.push(Pattern::new(text, &mut self.pattern_budget)?);
         Ok(self.patterns.len() - 1)
     }
 }

@@ -1,4 +1,4 @@
-//! The keywords of one schema object, as all drafts spell them. Those that are not known say nothing.
+//! Parses the keywords of one schema object, in the syntax of any draft. Unknown keywords are ignored.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -7,8 +7,8 @@ use serde_json::{Number, Value};
 
 use super::compile::Compiler;
 use super::resolve::Scope;
-use super::value::{float, key, order};
-use super::{ANY, Bound, Count, Id, List, Node, Object, Outline, Types};
+use super::value::{cmp_numbers, float, key};
+use super::{ANY, Bound, CountRange, Id, List, Node, Object, Outline, Types};
 
 const REFERENCES: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
 
@@ -28,7 +28,7 @@ impl<'v> Keywords<'_, 'v> {
             }
         }
         let has_default = self.json.get("default").is_some();
-        if self.scope.is_old && !all_of.is_empty() {
+        if self.scope.is_old_draft && !all_of.is_empty() {
             return Ok(Node {
                 outline: Outline::of_references(all_of.len()),
                 all_of,
@@ -36,14 +36,18 @@ impl<'v> Keywords<'_, 'v> {
                 ..Node::default()
             });
         }
-        let outline = Outline::of(self.json, all_of.len());
-        all_of.extend(self.several("allOf")?);
+        let outline = Outline::new(self.json, all_of.len());
+        all_of.extend(self.subschemas("allOf")?);
         let multiple_of = self.get("multipleOf", "positive number", |it| {
             it.as_number().filter(|it| float(it) > 0.0)
         })?;
         let pattern = self.get("pattern", "string", Value::as_str)?;
-        let condition = match self.one("if")? {
-            Some(test) => Some([test, self.one("then")?.unwrap_or(ANY), self.one("else")?.unwrap_or(ANY)]),
+        let condition = match self.subschema("if")? {
+            Some(test) => Some([
+                test,
+                self.subschema("then")?.unwrap_or(ANY),
+                self.subschema("else")?.unwrap_or(ANY),
+            ]),
             None => None,
         };
         let mut node = Node {
@@ -57,9 +61,9 @@ impl<'v> Keywords<'_, 'v> {
             list: self.list()?,
             object: self.object()?,
             all_of,
-            any_of: self.several("anyOf")?,
-            one_of: self.several("oneOf")?,
-            not: self.one("not")?,
+            any_of: self.subschemas("anyOf")?,
+            one_of: self.subschemas("oneOf")?,
+            not: self.subschema("not")?,
             condition,
             has_default,
             outline,
@@ -69,18 +73,18 @@ impl<'v> Keywords<'_, 'v> {
     }
 
     fn list(&mut self) -> Result<List, String> {
-        let (first, rest) = match self.json.get("items").and_then(Value::as_array) {
-            Some(first) => (self.each(first)?, self.one("additionalItems")?),
-            None => (self.several("prefixItems")?, self.one("items")?),
+        let (prefix, rest) = match self.json.get("items").and_then(Value::as_array) {
+            Some(prefix) => (self.ids_of(prefix)?, self.subschema("additionalItems")?),
+            None => (self.subschemas("prefixItems")?, self.subschema("items")?),
         };
         let contained = self.count("minContains", "maxContains", 1)?;
         Ok(List {
             count: self.count("minItems", "maxItems", 0)?,
-            first,
+            prefix,
             rest,
-            contains: self.one("contains")?.map(|id| (id, contained)),
+            contains: self.subschema("contains")?.map(|id| (id, contained)),
             is_unique: self.get("uniqueItems", "boolean", Value::as_bool)?.unwrap_or(false),
-            unevaluated: self.one("unevaluatedItems")?,
+            unevaluated: self.subschema("unevaluatedItems")?,
         })
     }
 
@@ -88,9 +92,9 @@ impl<'v> Keywords<'_, 'v> {
         let mut object = Object {
             count: self.count("minProperties", "maxProperties", 0)?,
             required: self.get("required", "array of names", names)?.unwrap_or_default(),
-            rest: self.one("additionalProperties")?,
-            names: self.one("propertyNames")?,
-            unevaluated: self.one("unevaluatedProperties")?,
+            rest: self.subschema("additionalProperties")?,
+            names: self.subschema("propertyNames")?,
+            unevaluated: self.subschema("unevaluatedProperties")?,
             ..Object::default()
         };
         for (name, json) in self.members("properties")? {
@@ -131,10 +135,11 @@ impl<'v> Keywords<'_, 'v> {
         Ok(Some(is_listed.then_some(only).into_iter().collect()))
     }
 
-    /// The tighter of the two. In draft 4 the second is a boolean, and speaks of the first.
+    /// Returns the tighter of the inclusive and exclusive bounds. In draft 4, the exclusive keyword is a boolean that
+    /// modifies the inclusive one.
     fn bound(&self, inclusive: &str, exclusive: &str, inwards: Ordering) -> Result<Option<Bound>, String> {
         let bound = |at: &Number, is_exclusive| Bound {
-            at: at.clone(),
+            value: at.clone(),
             is_exclusive,
         };
         let at = self.get(inclusive, "number", Value::as_number)?;
@@ -142,36 +147,38 @@ impl<'v> Keywords<'_, 'v> {
             return Ok(at.map(|at| bound(at, is_exclusive)));
         }
         Ok(match (at, self.get(exclusive, "number", Value::as_number)?) {
-            (Some(at), beyond) if beyond.is_none_or(|beyond| order(at, beyond) == inwards) => Some(bound(at, false)),
+            (Some(at), beyond) if beyond.is_none_or(|beyond| cmp_numbers(at, beyond) == inwards) => {
+                Some(bound(at, false))
+            }
             (_, beyond) => beyond.map(|at| bound(at, true)),
         })
     }
 
-    fn count(&self, least: &str, most: &str, by_default: u64) -> Result<Count, String> {
+    fn count(&self, min: &str, max: &str, default_min: u64) -> Result<CountRange, String> {
         let count = |json: &Value| {
             json.as_f64()
                 .filter(|it| *it >= 0.0 && it.fract() == 0.0)
                 .map(|it| it as u64)
         };
-        Ok(Count {
-            least: self.get(least, "count", count)?.unwrap_or(by_default),
-            most: self.get(most, "count", count)?,
+        Ok(CountRange {
+            min: self.get(min, "count", count)?.unwrap_or(default_min),
+            max: self.get(max, "count", count)?,
         })
     }
 
-    fn one(&mut self, keyword: &str) -> Result<Option<Id>, String> {
+    fn subschema(&mut self, keyword: &str) -> Result<Option<Id>, String> {
         let id = self.json.get(keyword).map(|json| self.id_of(json)).transpose();
         id.map_err(|problem| format!("'{keyword}': {problem}"))
     }
 
-    fn several(&mut self, keyword: &str) -> Result<Vec<Id>, String> {
+    fn subschemas(&mut self, keyword: &str) -> Result<Vec<Id>, String> {
         let list = self.get(keyword, "array of schemas", |it| {
             it.as_array().filter(|list| !list.is_empty())
         })?;
-        self.each(list.map_or(&[], Vec::as_slice))
+        self.ids_of(list.map_or(&[], Vec::as_slice))
     }
 
-    fn each(&mut self, list: &'v [Value]) -> Result<Vec<Id>, String> {
+    fn ids_of(&mut self, list: &'v [Value]) -> Result<Vec<Id>, String> {
         list.iter().map(|json| self.id_of(json)).collect()
     }
 
@@ -193,7 +200,7 @@ impl<'v> Keywords<'_, 'v> {
     }
 }
 
-/// Where no other schema looks at the same value, what is unevaluated is the rest.
+/// If no subschema applies to the same value, the `unevaluated*` keywords are equivalent to `additional*`.
 fn simplify(node: &mut Node) {
     let has_parts = [&node.all_of, &node.any_of, &node.one_of]
         .iter()
@@ -206,7 +213,7 @@ fn simplify(node: &mut Node) {
 }
 
 fn types(json: &Value) -> Option<Types> {
-    let one = |json: &Value| Types::called(json.as_str()?);
+    let one = |json: &Value| Types::from_name(json.as_str()?);
     match json {
         Value::Array(list) => list.iter().try_fold(Types::NONE, |all, json| Some(all.or(one(json)?))),
         json => one(json),

@@ -1,6 +1,8 @@
-//! JSON Schema, drafts 4 to 2020-12: [`compile`] makes nodes of it, [`validate`] looks at a value, [`compatibility`] at another schema.
+//! JSON Schema, drafts 4 to 2020-12: [`compile`] builds the nodes, [`validate`] checks a value, and [`compatibility`]
+//! compares two schemas.
 //!
-//! `format` and the keywords of contents assert nothing, as the drafts have it by default. Dynamic references lead where they point.
+//! `format` and the `content*` keywords are only annotations, which is the drafts' default. Dynamic references are
+//! resolved statically.
 
 mod compatibility;
 mod compile;
@@ -26,21 +28,21 @@ use outline::Outline;
 use pattern::Pattern;
 use value::Types;
 
-/// The place of a node among those of its schema.
+/// An index into [`Json::nodes`].
 type Id = usize;
 
 /// The nodes `true` and `false`, which every schema has.
 const ANY: Id = 0;
 const NEVER: Id = 1;
 
-/// A schema: nodes that name each other by their places.
+/// A compiled schema: a list of nodes that refer to each other by index.
 pub(crate) struct Json {
     nodes: Vec<Node>,
     patterns: Vec<Pattern>,
     root: Id,
 }
 
-/// One schema object. As it is by default it takes any value.
+/// One schema object. The default node accepts any value.
 #[derive(Default)]
 struct Node {
     types: Types,
@@ -49,12 +51,12 @@ struct Node {
     minimum: Option<Bound>,
     maximum: Option<Bound>,
     multiple_of: Option<Number>,
-    length: Count,
-    /// Its place among the schema's patterns.
+    length: CountRange,
+    /// An index into [`Json::patterns`].
     pattern: Option<usize>,
     list: List,
     object: Object,
-    /// With the targets of references.
+    /// Includes the targets of references.
     all_of: Vec<Id>,
     any_of: Vec<Id>,
     one_of: Vec<Id>,
@@ -67,47 +69,47 @@ struct Node {
 
 #[derive(Default, PartialEq)]
 struct List {
-    count: Count,
-    first: Vec<Id>,
+    count: CountRange,
+    prefix: Vec<Id>,
     rest: Option<Id>,
-    contains: Option<(Id, Count)>,
+    contains: Option<(Id, CountRange)>,
     is_unique: bool,
     unevaluated: Option<Id>,
 }
 
 #[derive(Default, PartialEq)]
 struct Object {
-    count: Count,
+    count: CountRange,
     required: BTreeSet<String>,
     properties: BTreeMap<String, Id>,
-    /// By the places of the patterns.
+    /// `patternProperties`, as pairs of pattern index and schema.
     by_pattern: Vec<(usize, Id)>,
     rest: Option<Id>,
     names: Option<Id>,
-    /// What the whole object has to be where it has a property.
+    /// Schemas that the whole object must match if the named property is present.
     dependent: Vec<(String, Id)>,
     unevaluated: Option<Id>,
 }
 
 #[derive(PartialEq)]
 struct Bound {
-    at: Number,
+    value: Number,
     is_exclusive: bool,
 }
 
 #[derive(Default, PartialEq, Clone, Copy)]
-struct Count {
-    least: u64,
-    most: Option<u64>,
+struct CountRange {
+    min: u64,
+    max: Option<u64>,
 }
 
-impl Count {
-    fn has(self, count: u64) -> bool {
-        count >= self.least && self.most.is_none_or(|most| count <= most)
+impl CountRange {
+    fn contains(self, count: u64) -> bool {
+        count >= self.min && self.max.is_none_or(|max| count <= max)
     }
 
-    fn includes(self, other: Count) -> bool {
-        other.least >= self.least && other.most.unwrap_or(u64::MAX) <= self.most.unwrap_or(u64::MAX)
+    fn includes(self, other: CountRange) -> bool {
+        other.min >= self.min && other.max.unwrap_or(u64::MAX) <= self.max.unwrap_or(u64::MAX)
     }
 }
 
@@ -118,9 +120,9 @@ impl Json {
         let others = sources.iter().map(|source| Ok((source.name, read(source.text)?)));
         let others = others.collect::<Result<Vec<_>, Invalid>>()?;
         let json = compile::compile(&root, &others).map_err(Invalid)?;
-        let text = value::without_blanks(text);
+        let text = value::minify(text);
         let fraction = json_tree::as_decimal;
-        let canonical = [false, true].map(|sorts| tree.written(Style { sorts, fraction }));
+        let canonical = [false, true].map(|sort_keys| tree.to_json(Style { sort_keys, fraction }));
         let forms = Forms {
             same: [text.clone(), value::key(&root)],
             equivalent: canonical.clone(),
@@ -130,15 +132,15 @@ impl Json {
         Ok((json, forms))
     }
 
-    pub(crate) fn show(payload: &[u8], budget: &mut WorkBudget) -> Result<String> {
+    pub(crate) fn to_json(payload: &[u8], budget: &mut WorkBudget) -> Result<String> {
         budget.spend(payload.len() as u64)?;
         let text = utf8(payload)?;
         serde_json::from_str::<IgnoredAny>(text).map_err(invalid_json)?;
-        Ok(value::without_blanks(text))
+        Ok(value::minify(text))
     }
 
-    pub(crate) fn weight(&self) -> usize {
-        self.nodes.len() * size_of::<Node>() + self.patterns.iter().map(Pattern::weight).sum::<usize>()
+    pub(crate) fn memory_size(&self) -> usize {
+        self.nodes.len() * size_of::<Node>() + self.patterns.iter().map(Pattern::memory_size).sum::<usize>()
     }
 }
 

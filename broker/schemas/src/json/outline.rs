@@ -1,5 +1,5 @@
-//! How a schema object is written, which the compatibility check compares: Confluent's registry sees an object as the conjunction
-//! of its parts, such as an `enum` and a `type`, and compares only parts of the same kind.
+//! The syntactic structure of a schema object, for the compatibility check. Confluent's registry treats an object as
+//! the conjunction of its parts, such as an `enum` and a `type`, and compares only parts of the same kind.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use super::Types;
 use super::value::float;
 
 /// The keywords that imply a type.
-const OF_TYPE: [(Types, &[&str]); 4] = [
+const TYPE_KEYWORDS: [(Types, &[&str]); 4] = [
     (
         Types::ARRAY,
         &[
@@ -92,14 +92,14 @@ pub(super) struct Outline {
     pub(super) listed: Vec<Types>,
     /// How many of the node's `all_of` are references.
     pub(super) references: usize,
-    /// By position in [`LIMITS`].
+    /// Pairs of an index into [`LIMITS`] and the limit's value.
     pub(super) limits: Vec<(usize, f64)>,
     /// Kafka Connect writes bytes as a string or, for decimals, as a number.
     pub(super) is_connect_bytes: bool,
 }
 
 impl Outline {
-    /// Of an object whose other keywords are ignored beside its references.
+    /// The outline of an object in which keywords next to a reference are ignored.
     pub(super) fn of_references(references: usize) -> Self {
         Outline {
             parts: (0..references).map(Part::Reference).collect(),
@@ -108,7 +108,7 @@ impl Outline {
         }
     }
 
-    pub(super) fn of(json: &Value, references: usize) -> Self {
+    pub(super) fn new(json: &Value, references: usize) -> Self {
         let (mut outline, has) = (Outline::of_references(references), |keyword: &&str| {
             json.get(keyword).is_some()
         });
@@ -127,16 +127,19 @@ impl Outline {
         let names = json["type"]
             .as_array()
             .map_or(std::slice::from_ref(&json["type"]), Vec::as_slice);
-        outline.listed = names.iter().filter_map(|name| Types::called(name.as_str()?)).collect();
+        outline.listed = names
+            .iter()
+            .filter_map(|name| Types::from_name(name.as_str()?))
+            .collect();
         match json["type"].is_array() {
             true => outline.parts.push(Part::TypeList),
             false => outline.parts.extend(outline.listed.first().copied().map(Part::Type)),
         }
-        let implied = OF_TYPE
+        let implied = TYPE_KEYWORDS
             .iter()
             .filter(|(_, keywords)| keywords.iter().any(has))
             .map(|it| it.0);
-        let implied = implied.filter(|implied| !outline.listed.iter().any(|it| it.meets(*implied)));
+        let implied = implied.filter(|implied| !outline.listed.iter().any(|it| it.intersects(*implied)));
         outline.parts.extend(implied.map(Part::Type));
         let limits = LIMITS.iter().enumerate();
         outline.limits = limits

@@ -1,19 +1,18 @@
-//! The regular expressions of a schema. A match cannot be broken off, so it is paid for before: by the most that it can take.
+//! A schema's regular expressions. Matching cannot be interrupted, so its worst-case cost is charged in advance.
 
 use crate::validation_error::{Result, clipped};
 use crate::{ValidationError, WorkBudget};
 
-/// Bytes of a pattern's text.
 const MAX_PATTERN_BYTES: usize = 4 << 10;
-/// Bytes of one automaton, and of what it learns while it matches.
+/// Memory limits for one compiled regex and for its lazy DFA cache.
 const AUTOMATON_BYTES: usize = 16 << 20;
-const LEARNED_BYTES: usize = 128 << 10;
-/// What a state takes at most, and how many of them a class of Unicode's, such as `\p{L}`, is worth in memory.
+const DFA_CACHE_BYTES: usize = 128 << 10;
+/// Maximum size of an automaton state, and the size in states of a Unicode class such as `\p{L}`.
 const STATE_BYTES: usize = 400;
 const UNICODE_STATES: u64 = 128;
-/// So many pairs of a state and a byte are a step.
+/// Number of (state, input byte) pairs that cost one budget step.
 const PAIRS_PER_STEP: u64 = 8;
-/// How often a match may go back, where the pattern looks around or refers to a group.
+/// Applies to patterns with lookaround or backreferences.
 const MAX_BACKTRACKS: usize = 10_000;
 
 pub(super) struct Pattern {
@@ -29,34 +28,38 @@ enum Engine {
 }
 
 impl Pattern {
-    /// `room`: bytes that the schema's patterns may still take.
-    pub(super) fn new(text: &str, room: &mut usize) -> Result<Self, String> {
-        let refused = |why: &str| format!("the pattern '{}' {why}", clipped(text));
-        let left = room
-            .checked_sub(weight(text))
+    /// `bytes_left` is the remaining memory budget for the schema's patterns.
+    pub(super) fn new(text: &str, bytes_left: &mut usize) -> Result<Self, String> {
+        let invalid = |reason: &str| format!("the pattern '{}' {reason}", clipped(text));
+        let left = bytes_left
+            .checked_sub(estimate_memory(text))
             .filter(|_| text.len() <= MAX_PATTERN_BYTES);
-        *room = left.ok_or_else(|| refused("is too large, alone or with the others"))?;
+        *bytes_left = left.ok_or_else(|| invalid("is too large, alone or with the others"))?;
         let translated =
-            jsonschema_regex::to_rust_regex(text).map_err(|()| refused("is not a valid regular expression"))?;
+            jsonschema_regex::to_rust_regex(text).map_err(|()| invalid("is not a valid regular expression"))?;
         let mut linear = regex::RegexBuilder::new(&translated);
-        let engine = match linear.size_limit(AUTOMATON_BYTES).dfa_size_limit(LEARNED_BYTES).build() {
+        let engine = match linear
+            .size_limit(AUTOMATON_BYTES)
+            .dfa_size_limit(DFA_CACHE_BYTES)
+            .build()
+        {
             Ok(regex) => Engine::Linear(regex),
             Err(regex::Error::Syntax(_)) => {
                 let built = fancy_regex::RegexBuilder::new(&translated)
                     .backtrack_limit(MAX_BACKTRACKS)
                     .delegate_size_limit(AUTOMATON_BYTES)
-                    .delegate_dfa_size_limit(LEARNED_BYTES)
+                    .delegate_dfa_size_limit(DFA_CACHE_BYTES)
                     .build();
                 Engine::Backtracking(Box::new(
-                    built.map_err(|_| refused("is not a valid regular expression"))?,
+                    built.map_err(|_| invalid("is not a valid regular expression"))?,
                 ))
             }
-            Err(_) => return Err(refused("is too large")),
+            Err(_) => return Err(invalid("is too large")),
         };
         Ok(Pattern {
             text: text.to_owned(),
             engine,
-            states: states(text, 1),
+            states: estimate_states(text, 1),
         })
     }
 
@@ -66,7 +69,7 @@ impl Pattern {
         match &self.engine {
             Engine::Linear(regex) => budget.spend(once).map(|()| regex.is_match(text)),
             Engine::Backtracking(regex) => {
-                // It may read the rest from each place on.
+                // Backtracking may rescan the rest of the input from every position.
                 let again = once.saturating_mul(len / PAIRS_PER_STEP + 1);
                 budget.spend(again.saturating_add(MAX_BACKTRACKS as u64 / PAIRS_PER_STEP))?;
                 regex.is_match(text).map_err(|_| ValidationError::TooCostly)
@@ -74,25 +77,25 @@ impl Pattern {
         }
     }
 
-    pub(super) fn weight(&self) -> usize {
-        weight(&self.text)
+    pub(super) fn memory_size(&self) -> usize {
+        estimate_memory(&self.text)
     }
 }
 
-fn weight(text: &str) -> usize {
-    let states = usize::try_from(states(text, UNICODE_STATES)).unwrap_or(usize::MAX);
-    states.saturating_mul(STATE_BYTES).saturating_add(LEARNED_BYTES)
+fn estimate_memory(text: &str) -> usize {
+    let states = usize::try_from(estimate_states(text, UNICODE_STATES)).unwrap_or(usize::MAX);
+    states.saturating_mul(STATE_BYTES).saturating_add(DFA_CACHE_BYTES)
 }
 
-/// The states of a pattern's automaton, about: a character or class is one, and `{n,m}` has m of what it repeats.
-fn states(text: &str, of_unicode: u64) -> u64 {
-    let (mut around, mut sum, mut last) = (Vec::new(), 0u64, 0u64);
+/// Estimates the number of automaton states: one per character or class, multiplied by m for `{n,m}`.
+fn estimate_states(text: &str, unicode_states: u64) -> u64 {
+    let (mut stack, mut sum, mut last) = (Vec::new(), 0u64, 0u64);
     let (mut rest, mut in_class) = (text.chars(), false);
     while let Some(next) = rest.next() {
         let one = match next == '\\' && matches!(rest.next(), Some('p' | 'P')) {
             true => {
                 rest.find(|it| *it == '}');
-                of_unicode
+                unicode_states
             }
             false => 1,
         };
@@ -103,20 +106,20 @@ fn states(text: &str, of_unicode: u64) -> u64 {
                 one - 1
             }
             '(' => {
-                around.push(std::mem::take(&mut sum));
+                stack.push(std::mem::take(&mut sum));
                 0
             }
             ')' => {
                 last = sum;
-                around.pop().unwrap_or(0)
+                stack.pop().unwrap_or(0)
             }
             '{' => {
                 let counts = rest.as_str().split('}').next().unwrap_or_default().split(',');
-                let most = counts.filter_map(|count| count.trim().parse::<u64>().ok()).max();
-                let Some(most) = most else { continue };
+                let max = counts.filter_map(|count| count.trim().parse::<u64>().ok()).max();
+                let Some(max) = max else { continue };
                 rest.find(|it| *it == '}');
                 let before = last;
-                last = last.saturating_mul(most.max(1));
+                last = last.saturating_mul(max.max(1));
                 last - before
             }
             '*' | '+' | '?' => 1,
@@ -128,5 +131,5 @@ fn states(text: &str, of_unicode: u64) -> u64 {
         };
         sum = sum.saturating_add(added);
     }
-    around.into_iter().fold(sum, u64::saturating_add).max(1)
+    stack.into_iter().fold(sum, u64::saturating_add).max(1)
 }

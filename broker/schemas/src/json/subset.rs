@@ -11,13 +11,13 @@ use std::collections::HashSet;
 use super::compatibility::{incompatible, reasons, require};
 use super::validate::Checker;
 use super::{ANY, Id, Json, Node, Types};
-use crate::validation_error::{Result, clipped, deeper};
+use crate::validation_error::{Result, clipped, descend};
 use crate::{ValidationError, WorkBudget};
 
-/// What it costs to check and remember a claim.
+/// Budget cost of checking and memoizing a claim.
 const CLAIM_STEPS: u64 = 16;
 
-/// A node of one of the two schemas.
+/// A node in the reader's or the writer's schema.
 #[derive(Clone, Copy)]
 struct NodeRef<'c> {
     schema: &'c Json,
@@ -27,25 +27,26 @@ struct NodeRef<'c> {
 /// The part of a reader's node that must accept the writer's values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Part {
-    /// Its own keywords.
+    /// The node's own keywords.
     Own,
     AnyOf,
     OneOf,
 }
 
-/// That a part of the reader's node accepts the writer's values of some types.
+/// The proposition that a part of the reader's node accepts all the writer's values of the given types.
 type Claim = (Part, *const Node, *const Node, Types);
 
 struct Comparison<'c> {
     budget: &'c mut WorkBudget,
-    /// Claims that are proved, or assumed during their own proof so that recursion ends. The list has their order.
+    /// Claims that are proved, or assumed during their own proof so that recursion terminates. `order` has their
+    /// insertion order.
     assumed: HashSet<Claim>,
     order: Vec<Claim>,
     depth: usize,
 }
 
 impl Json {
-    /// Why this schema may reject a value of the writer. Empty if it is proved not to.
+    /// Returns the reasons why this schema may reject a value of the writer. Empty if it provably accepts all of them.
     pub(crate) fn may_reject(&self, writer: &Json, budget: &mut WorkBudget) -> Result<Vec<String>> {
         let mut comparison = Comparison {
             budget,
@@ -66,12 +67,12 @@ impl<'c> NodeRef<'c> {
         &self.schema.nodes[self.id]
     }
 
-    fn to(self, id: Id) -> Self {
+    fn at(self, id: Id) -> Self {
         NodeRef { id, ..self }
     }
 
-    fn pattern(self, place: usize) -> &'c str {
-        &self.schema.patterns[place].text
+    fn pattern(self, index: usize) -> &'c str {
+        &self.schema.patterns[index].text
     }
 }
 
@@ -80,27 +81,27 @@ impl Comparison<'_> {
         self.accepts_types(reader, writer, Types::default())
     }
 
-    /// The same for the writer's values that have these types.
+    /// Like `accepts`, but only for the writer's values of the given types.
     fn accepts_types(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
         self.budget.spend(CLAIM_STEPS)?;
         let node = reader.node();
         if reader.id == ANY {
             return Ok(());
         }
-        self.below(|this| {
-            this.claim(Part::Own, reader, writer, types)?;
+        self.recurse(|this| {
+            this.check_claim(Part::Own, reader, writer, types)?;
             for (part, branches) in [(Part::AnyOf, &node.any_of), (Part::OneOf, &node.one_of)] {
                 if !branches.is_empty() {
-                    this.claim(part, reader, writer, types)?;
+                    this.check_claim(part, reader, writer, types)?;
                 }
             }
             node.all_of
                 .iter()
-                .try_for_each(|id| this.accepts_types(reader.to(*id), writer, types))
+                .try_for_each(|id| this.accepts_types(reader.at(*id), writer, types))
         })
     }
 
-    fn claim(&mut self, part: Part, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+    fn check_claim(&mut self, part: Part, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
         self.budget.spend(CLAIM_STEPS)?;
         let types = types.and(writer.node().types);
         let claim = (
@@ -129,7 +130,7 @@ impl Comparison<'_> {
         let node = writer.node();
         let mut proof = match (part, &node.values) {
             (_, Some(values)) => return self.accepts_values(part, reader, writer, values.iter(), types),
-            (Part::Own, _) => self.own(reader, writer, types),
+            (Part::Own, _) => self.own_keywords(reader, writer, types),
             (Part::AnyOf, _) => self.branches(part, &reader.node().any_of, reader, writer, types),
             (Part::OneOf, _) => self.branches(part, &reader.node().one_of, reader, writer, types),
         };
@@ -141,9 +142,9 @@ impl Comparison<'_> {
             let each = |this: &mut Self| {
                 branches
                     .iter()
-                    .try_for_each(|id| this.claim(part, reader, writer.to(*id), types))
+                    .try_for_each(|id| this.check_claim(part, reader, writer.at(*id), types))
             };
-            proof = self.below(each);
+            proof = self.recurse(each);
         }
         proof
     }
@@ -156,14 +157,14 @@ impl Comparison<'_> {
         writer: NodeRef<'_>,
         types: Types,
     ) -> Result<()> {
-        for one in types.each() {
+        for one in types.iter() {
             let mut proof = Err(incompatible(
                 "SUM_TYPE_NARROWED",
                 format!("no branch of the reader accepts {one}"),
             ));
-            for branch in branches.iter().map(|id| reader.to(*id)) {
+            for branch in branches.iter().map(|id| reader.at(*id)) {
                 self.budget.spend(1)?;
-                if !branch.node().types.meets(one) {
+                if !branch.node().types.intersects(one) {
                     continue;
                 }
                 if !holds(&proof)? {
@@ -197,13 +198,13 @@ impl Comparison<'_> {
             self.budget.spend(text.len() as u64)?;
             let value = serde_json::from_str(text).map_err(|_| ValidationError::TooDeep)?;
             let depth = self.depth;
-            let mut fits = |at: NodeRef<'_>| self.checker(at).fits(at.id, &value, &mut [], depth);
-            if !types.meets(Types::of(&value)) || !fits(writer)? {
+            let mut fits = |at: NodeRef<'_>| self.checker(at).matches(at.id, &value, &mut [], depth);
+            if !types.intersects(Types::of(&value)) || !fits(writer)? {
                 continue;
             }
             let mut matches = 0;
             for id in alternatives {
-                matches += usize::from(fits(reader.to(*id))?);
+                matches += usize::from(fits(reader.at(*id))?);
             }
             if matches == 0 || (matches > 1 && part == Part::OneOf) {
                 let reason = format!("the reader does not accept {}", clipped(text));
@@ -220,8 +221,8 @@ impl Comparison<'_> {
         }
     }
 
-    fn below(&mut self, prove: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        self.depth = deeper(self.depth)?;
+    fn recurse(&mut self, prove: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        self.depth = descend(self.depth)?;
         let proof = prove(self);
         self.depth -= 1;
         proof

@@ -14,7 +14,7 @@ fn check(schema: &Schema, value: &Value) -> Result<(), ValidationError> {
 }
 
 #[test]
-fn what_a_reader_can_read() {
+fn narrowing_changes_are_incompatible() {
     let (text, number) = (json!({"type": "string"}), json!({"type": "number"}));
     let open = |properties: Value| json!({"type": "object", "properties": properties});
     let closed = |properties: Value| json!({"type": "object", "properties": properties, "additionalProperties": false});
@@ -153,7 +153,7 @@ fn a_change_passes_if_it_is_safe_or_confluent_accepts_it() {
 }
 
 #[test]
-fn references_lead_to_what_is_registered_and_nowhere_else() {
+fn refs_resolve_only_to_registered_references() {
     let text = r##"{"$id":"https://example.invalid/s/address.json","$defs":{"zip":{"$anchor":"z","type":"integer"}},"$ref":"#z"}"##;
     let sources = [Source {
         name: "address.json",
@@ -179,7 +179,7 @@ fn references_lead_to_what_is_registered_and_nowhere_else() {
 }
 
 #[test]
-fn patterns_are_those_of_javascript() {
+fn patterns_use_javascript_regex_semantics() {
     for (pattern, good, bad) in [
         (r"^\d{2}$", "12", "١٢"),
         ("^(?!x)[a-z]+$", "ab", "xb"),
@@ -196,7 +196,7 @@ fn patterns_are_those_of_javascript() {
 }
 
 #[test]
-fn hostile_schemas_and_values_end_soon() {
+fn malicious_input_hits_work_and_depth_limits() {
     let long = |count| json!("a".repeat(count) + "!");
     let doubling: serde_json::Map<_, _> = (0..60)
         .map(|level| {
@@ -248,7 +248,7 @@ fn hostile_schemas_and_values_end_soon() {
 }
 
 #[test]
-fn a_reader_may_not_leave_more_unevaluated_than_the_writer() {
+fn warns_if_reader_evaluates_less_than_writer() {
     let closed = |mut json: Value| {
         json["unevaluatedItems"] = json!(false);
         json["unevaluatedProperties"] = json!(false);
@@ -280,7 +280,7 @@ fn a_reader_may_not_leave_more_unevaluated_than_the_writer() {
 }
 
 #[test]
-fn a_schema_with_an_enum_in_a_branch_reads_itself() {
+fn schema_with_enum_in_branch_is_self_compatible() {
     let json = json!({"anyOf": [{"type": "integer"}, {"enum": [0]}], "minimum": 2});
     assert_eq!(schema(&json).cannot_read(&schema(&json)), Vec::<String>::new());
 }
@@ -304,7 +304,7 @@ fn values() -> impl Strategy<Value = Value> {
     })
 }
 
-/// With `oneOf` only where nothing is compared.
+/// Generates random schemas. Pass `oneOf` as `alternative` only if no two different schemas are compared.
 fn schemas(alternative: &'static str) -> impl Strategy<Value = Value> {
     let plain = json!([
         ["type", "integer"], ["type", ["number", "null"]], ["type", "string"], ["type", "object"], ["type", "array"],
@@ -350,7 +350,7 @@ fn schemas(alternative: &'static str) -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn values_are_judged_as_by_another_library(json in schemas("oneOf"), values in prop::collection::vec(values(), 20)) {
+    fn validation_agrees_with_jsonschema_crate(json in schemas("oneOf"), values in prop::collection::vec(values(), 20)) {
         let (ours, theirs) = (schema(&json), jsonschema::draft202012::new(&json).unwrap());
         for value in values {
             prop_assert_eq!(check(&ours, &value).is_ok(), theirs.is_valid(&value), "{} by {}", value, json);
@@ -364,7 +364,7 @@ proptest! {
 
     /// The reader is the writer with some keywords replaced, so that many pairs are compatible.
     #[test]
-    fn a_reader_without_warnings_accepts_all_that_is_written(
+    fn reader_without_warnings_accepts_all_writer_values(
         json in schemas("anyOf"),
         others in schemas("anyOf"),
         values in prop::collection::vec(values(), 20),

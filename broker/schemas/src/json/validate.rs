@@ -5,12 +5,12 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Number, Value};
 
-use super::value::{is_multiple, key, order, parsed};
+use super::value::{cmp_numbers, is_multiple, key, parse_payload};
 use super::{Bound, Id, Json, List, NEVER, Node, Object, Types};
-use crate::validation_error::{Result, clipped, deeper, mismatch};
+use crate::validation_error::{Result, clipped, descend, mismatch};
 use crate::{ValidationError, WorkBudget};
 
-/// What it costs to apply a node, to say why it does not fit, and to write one byte of a value's key.
+/// Budget costs of applying a node, building a mismatch error, and writing one byte of a value's canonical key.
 const NODE_STEPS: u64 = 2;
 const MISMATCH_STEPS: u64 = 8;
 const KEY_STEPS: u64 = 1;
@@ -25,15 +25,15 @@ pub(super) struct Checker<'c> {
 
 impl Json {
     pub(crate) fn check(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<()> {
-        let value = parsed(payload, budget)?;
+        let value = parse_payload(payload, budget)?;
         Checker { schema: self, budget }.check(self.root, &value, &mut [], 0)
     }
 }
 
 impl Checker<'_> {
-    /// Whether it fits; what was seen counts only then.
-    pub(super) fn fits(&mut self, id: Id, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<bool> {
-        self.budget.spend_on(seen.len())?;
+    /// Whether `value` matches node `id`. Updates `seen` only if it does.
+    pub(super) fn matches(&mut self, id: Id, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<bool> {
+        self.budget.spend_bytes(seen.len())?;
         let mut own = seen.to_vec();
         match self.check(id, value, &mut own, depth) {
             Ok(()) => seen.copy_from_slice(&own),
@@ -45,50 +45,50 @@ impl Checker<'_> {
 
     fn check(&mut self, id: Id, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<()> {
         self.budget.spend(NODE_STEPS)?;
-        let (node, depth) = (&self.schema.nodes[id], deeper(depth)?);
-        self.alone(node, value)?;
+        let (node, depth) = (&self.schema.nodes[id], descend(depth)?);
+        self.check_own_keywords(node, value)?;
         let (rest, count) = match value {
             Value::Array(elements) => (node.list.unevaluated, elements.len()),
             Value::Object(members) => (node.object.unevaluated, members.len()),
             _ => (None, 0),
         };
         let Some(rest) = rest else {
-            return self.within(node, value, seen, depth);
+            return self.check_subschemas(node, value, seen, depth);
         };
         self.budget.spend(count as u64)?;
         let mut own = vec![false; count];
-        self.within(node, value, &mut own, depth)?;
+        self.check_subschemas(node, value, &mut own, depth)?;
         seen.fill(true);
         self.unevaluated(rest, value, &own, depth)
     }
 
-    /// What a node says without any other.
-    fn alone(&mut self, node: &Node, value: &Value) -> Result<()> {
+    /// Checks the keywords that involve no subschema.
+    fn check_own_keywords(&mut self, node: &Node, value: &Value) -> Result<()> {
         let kind = Types::of(value);
-        holds(node.types != Types::NONE, "the schema allows no value here")?;
-        if !node.types.meets(kind) {
+        ensure(node.types != Types::NONE, "the schema allows no value here")?;
+        if !node.types.intersects(kind) {
             return Err(mismatch(format!("found {kind}, expected {}", node.types)));
         }
         if let Some(values) = &node.values {
-            holds(
+            ensure(
                 values.contains(&self.key(value)?),
                 "the value is not allowed by enum or const",
             )?;
         }
         match value {
             Value::Number(number) => {
-                holds(is_within(number, &node.minimum, Ordering::Greater), "below the minimum")?;
-                holds(is_within(number, &node.maximum, Ordering::Less), "above the maximum")?;
+                ensure(is_within(number, &node.minimum, Ordering::Greater), "below the minimum")?;
+                ensure(is_within(number, &node.maximum, Ordering::Less), "above the maximum")?;
                 let fits = node.multiple_of.as_ref().is_none_or(|of| is_multiple(number, of));
-                holds(fits, "violates multipleOf")
+                ensure(fits, "violates multipleOf")
             }
             Value::String(text) => {
-                self.budget.spend_on(text.len())?;
-                holds(
-                    node.length.has(text.chars().count() as u64),
+                self.budget.spend_bytes(text.len())?;
+                ensure(
+                    node.length.contains(text.chars().count() as u64),
                     "violates minLength or maxLength",
                 )?;
-                match node.pattern.map(|place| &self.schema.patterns[place]) {
+                match node.pattern.map(|index| &self.schema.patterns[index]) {
                     Some(pattern) if !pattern.matches(text, self.budget)? => Err(mismatch(format!(
                         "does not match the pattern '{}'",
                         clipped(&pattern.text)
@@ -100,13 +100,13 @@ impl Checker<'_> {
         }
     }
 
-    fn within(&mut self, node: &Node, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<()> {
+    fn check_subschemas(&mut self, node: &Node, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<()> {
         match value {
-            Value::Array(elements) => self.list(&node.list, elements, seen, depth)?,
+            Value::Array(elements) => self.check_array(&node.list, elements, seen, depth)?,
             Value::Object(members) => {
-                self.object(&node.object, members, seen, depth)?;
+                self.check_object(&node.object, members, seen, depth)?;
                 for (name, id) in &node.object.dependent {
-                    self.budget.spend_on(name.len())?;
+                    self.budget.spend_bytes(name.len())?;
                     if members.contains_key(name) {
                         self.check(*id, value, seen, depth)?;
                     }
@@ -118,19 +118,19 @@ impl Checker<'_> {
             self.check(*id, value, seen, depth)?;
         }
         if !node.any_of.is_empty() {
-            let enough = if seen.is_empty() { 1 } else { usize::MAX };
-            let fitting = self.fitting(&node.any_of, enough, value, seen, depth)?;
-            holds(fitting > 0, "matches no schema in anyOf")?;
+            let limit = if seen.is_empty() { 1 } else { usize::MAX };
+            let matched = self.count_matches(&node.any_of, limit, value, seen, depth)?;
+            ensure(matched > 0, "matches no schema in anyOf")?;
         }
         if !node.one_of.is_empty() {
-            let fitting = self.fitting(&node.one_of, 2, value, seen, depth)?;
-            holds(fitting == 1, "must match exactly one schema in oneOf")?;
+            let matched = self.count_matches(&node.one_of, 2, value, seen, depth)?;
+            ensure(matched == 1, "must match exactly one schema in oneOf")?;
         }
         if let Some(id) = node.not {
-            holds(!self.fits(id, value, &mut [], depth)?, "matches the schema in 'not'")?;
+            ensure(!self.matches(id, value, &mut [], depth)?, "matches the schema in 'not'")?;
         }
         if let Some([test, then, otherwise]) = node.condition {
-            let id = if self.fits(test, value, seen, depth)? {
+            let id = if self.matches(test, value, seen, depth)? {
                 then
             } else {
                 otherwise
@@ -140,78 +140,84 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// How many of these fit, up to `enough`.
-    fn fitting(
+    /// Counts the schemas in `ids` that match, stopping at `limit`.
+    fn count_matches(
         &mut self,
         ids: &[Id],
-        enough: usize,
+        limit: usize,
         value: &Value,
         seen: &mut Evaluated,
         depth: usize,
     ) -> Result<usize> {
         let mut count = 0;
         for id in ids {
-            count += usize::from(self.fits(*id, value, seen, depth)?);
-            if count == enough {
+            count += usize::from(self.matches(*id, value, seen, depth)?);
+            if count == limit {
                 break;
             }
         }
         Ok(count)
     }
 
-    fn list(&mut self, list: &List, elements: &[Value], seen: &mut Evaluated, depth: usize) -> Result<()> {
-        holds(list.count.has(elements.len() as u64), "violates minItems or maxItems")?;
+    fn check_array(&mut self, list: &List, elements: &[Value], seen: &mut Evaluated, depth: usize) -> Result<()> {
+        ensure(
+            list.count.contains(elements.len() as u64),
+            "violates minItems or maxItems",
+        )?;
         let (mut keys, mut contained) = (HashSet::new(), 0);
-        for (place, element) in elements.iter().enumerate() {
+        for (index, element) in elements.iter().enumerate() {
             self.budget.spend(1)?;
-            if let Some(id) = list.first.get(place).copied().or(list.rest) {
+            if let Some(id) = list.prefix.get(index).copied().or(list.rest) {
                 self.check(id, element, &mut [], depth)
-                    .map_err(|it| it.inside(&place.to_string()))?;
-                mark(seen, place);
+                    .map_err(|it| it.in_field(&index.to_string()))?;
+                mark_evaluated(seen, index);
             }
             if let Some((id, _)) = list.contains
-                && self.fits(id, element, &mut [], depth)?
+                && self.matches(id, element, &mut [], depth)?
             {
                 contained += 1;
-                mark(seen, place);
+                mark_evaluated(seen, index);
             }
-            holds(
+            ensure(
                 !list.is_unique || keys.insert(self.key(element)?),
                 "violates uniqueItems",
             )?;
         }
-        let has_enough = list.contains.is_none_or(|(_, count)| count.has(contained));
-        holds(has_enough, "too few or too many items match 'contains'")
+        let has_enough = list.contains.is_none_or(|(_, count)| count.contains(contained));
+        ensure(has_enough, "too few or too many items match 'contains'")
     }
 
-    fn object(
+    fn check_object(
         &mut self,
         object: &Object,
         members: &Map<String, Value>,
         seen: &mut Evaluated,
         depth: usize,
     ) -> Result<()> {
-        holds(object.count.has(members.len() as u64), "too few or too many properties")?;
+        ensure(
+            object.count.contains(members.len() as u64),
+            "too few or too many properties",
+        )?;
         for name in &object.required {
-            self.budget.spend_on(name.len())?;
-            holds(members.contains_key(name), "required, but missing").map_err(|it| it.inside(name))?;
+            self.budget.spend_bytes(name.len())?;
+            ensure(members.contains_key(name), "required, but missing").map_err(|it| it.in_field(name))?;
         }
-        for (place, (name, member)) in members.iter().enumerate() {
-            self.budget.spend_on(name.len())?;
+        for (index, (name, member)) in members.iter().enumerate() {
+            self.budget.spend_bytes(name.len())?;
             if let Some(id) = object.names {
-                let is_allowed = self.fits(id, &Value::from(name.as_str()), &mut [], depth)?;
-                holds(is_allowed, "the name violates propertyNames").map_err(|it| it.inside(name))?;
+                let is_allowed = self.matches(id, &Value::from(name.as_str()), &mut [], depth)?;
+                ensure(is_allowed, "the name violates propertyNames").map_err(|it| it.in_field(name))?;
             }
             for id in self.schemas_of(object, name)? {
-                holds(id != NEVER, "the schema has no such property").map_err(|it| it.inside(name))?;
-                self.check(id, member, &mut [], depth).map_err(|it| it.inside(name))?;
-                mark(seen, place);
+                ensure(id != NEVER, "the schema has no such property").map_err(|it| it.in_field(name))?;
+                self.check(id, member, &mut [], depth).map_err(|it| it.in_field(name))?;
+                mark_evaluated(seen, index);
             }
         }
         Ok(())
     }
 
-    /// All that a property of this name has to be.
+    /// Returns all schemas that the property `name` must match.
     pub(super) fn schemas_of(&mut self, object: &Object, name: &str) -> Result<Vec<Id>> {
         let mut ids = Vec::from_iter(object.properties.get(name).copied());
         for (pattern, id) in &object.by_pattern {
@@ -226,15 +232,15 @@ impl Checker<'_> {
     }
 
     fn unevaluated(&mut self, id: Id, value: &Value, seen: &Evaluated, depth: usize) -> Result<()> {
-        for (place, element) in value.as_array().into_iter().flatten().enumerate() {
-            if !seen[place] {
+        for (index, element) in value.as_array().into_iter().flatten().enumerate() {
+            if !seen[index] {
                 self.check(id, element, &mut [], depth)
-                    .map_err(|it| it.inside(&place.to_string()))?;
+                    .map_err(|it| it.in_field(&index.to_string()))?;
             }
         }
-        for (place, (name, member)) in value.as_object().into_iter().flatten().enumerate() {
-            if !seen[place] {
-                self.check(id, member, &mut [], depth).map_err(|it| it.inside(name))?;
+        for (index, (name, member)) in value.as_object().into_iter().flatten().enumerate() {
+            if !seen[index] {
+                self.check(id, member, &mut [], depth).map_err(|it| it.in_field(name))?;
             }
         }
         Ok(())
@@ -247,18 +253,20 @@ impl Checker<'_> {
 }
 
 fn is_within(number: &Number, bound: &Option<Bound>, inwards: Ordering) -> bool {
-    bound.as_ref().is_none_or(|bound| match order(number, &bound.at) {
-        Ordering::Equal => !bound.is_exclusive,
-        side => side == inwards,
-    })
+    bound
+        .as_ref()
+        .is_none_or(|bound| match cmp_numbers(number, &bound.value) {
+            Ordering::Equal => !bound.is_exclusive,
+            side => side == inwards,
+        })
 }
 
-fn mark(seen: &mut Evaluated, place: usize) {
-    if let Some(is_seen) = seen.get_mut(place) {
+fn mark_evaluated(seen: &mut Evaluated, index: usize) {
+    if let Some(is_seen) = seen.get_mut(index) {
         *is_seen = true;
     }
 }
 
-fn holds(is_so: bool, otherwise: &'static str) -> Result<()> {
-    is_so.then_some(()).ok_or_else(|| mismatch(otherwise))
+fn ensure(condition: bool, reason: &'static str) -> Result<()> {
+    condition.then_some(()).ok_or_else(|| mismatch(reason))
 }

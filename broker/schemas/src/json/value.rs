@@ -1,4 +1,4 @@
-//! Values of JSON as its schemas see them: 1 and 1.0 are the same, and the order of an object's members is none.
+//! JSON values with JSON Schema's semantics: 1 equals 1.0, and the order of object members is irrelevant.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -9,16 +9,16 @@ use crate::json_writer::JsonWriter;
 use crate::validation_error::{Result, invalid_json};
 use crate::{ValidationError, WorkBudget};
 
-/// What a parsed value may take in memory, as far as its brackets and commas tell.
+/// Memory limit for a parsed value, estimated from its brackets and commas.
 const MAX_PARSED_BYTES: usize = 128 << 20;
 const OBJECT_BYTES: usize = 640;
 const ELEMENT_BYTES: usize = 64;
-/// A quotient is whole if it is no further from that than so many of the last bits of a float.
-const ROUNDING: f64 = 4.0 * f64::EPSILON;
-/// The kinds of values, each by its bit. Numbers with a fraction are one by themselves.
+/// Relative tolerance within which a quotient counts as an integer.
+const TOLERANCE: f64 = 4.0 * f64::EPSILON;
+/// Type names by bit position. The `number` bit stands for non-integers only.
 const KINDS: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
 
-/// A set of kinds of values; all by default.
+/// A bit set of JSON types. The default contains all types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Types(u8);
 
@@ -36,7 +36,7 @@ impl Types {
     pub(super) const ARRAY: Self = Types(32);
     pub(super) const OBJECT: Self = Types(64);
 
-    pub(super) fn called(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         let bit = KINDS.iter().position(|kind| *kind == name)?;
         Some(if name == "number" {
             Self::NUMBER
@@ -69,44 +69,44 @@ impl Types {
         Types(self.0 & !other.0)
     }
 
-    pub(super) fn meets(self, other: Self) -> bool {
+    pub(super) fn intersects(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
-    pub(super) fn each(self) -> impl Iterator<Item = Self> {
+    pub(super) fn iter(self) -> impl Iterator<Item = Self> {
         (0..KINDS.len())
             .map(|bit| Types(1 << bit))
-            .filter(move |one| self.meets(*one))
+            .filter(move |one| self.intersects(*one))
     }
 }
 
 impl fmt::Display for Types {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let named = if self.meets(Types(8)) {
+        let named = if self.intersects(Types(8)) {
             self.without(Self::INTEGER)
         } else {
             *self
         };
-        let names: Vec<_> = named.each().map(|one| KINDS[one.0.ilog2() as usize]).collect();
+        let names: Vec<_> = named.iter().map(|one| KINDS[one.0.ilog2() as usize]).collect();
         f.write_str(&names.join(" or "))
     }
 }
 
-/// The value that a payload is.
-pub(super) fn parsed(payload: &[u8], budget: &mut WorkBudget) -> Result<Value> {
+/// Parses a payload, within the work budget and the memory limit.
+pub(super) fn parse_payload(payload: &[u8], budget: &mut WorkBudget) -> Result<Value> {
     budget.spend(payload.len() as u64)?;
-    let takes = |byte: &u8| match byte {
+    let cost = |byte: &u8| match byte {
         b'{' => OBJECT_BYTES,
         b'[' | b',' => ELEMENT_BYTES,
         _ => 0,
     };
-    if payload.iter().map(takes).sum::<usize>() > MAX_PARSED_BYTES {
+    if payload.iter().map(cost).sum::<usize>() > MAX_PARSED_BYTES {
         return Err(ValidationError::TooCostly);
     }
     serde_json::from_slice(payload).map_err(invalid_json)
 }
 
-/// A text that equal values share, and no others.
+/// Returns a string that is the same for two values if and only if they are equal.
 pub(super) fn key(value: &Value) -> String {
     let mut out = JsonWriter::text();
     write_key(value, &mut out);
@@ -115,7 +115,7 @@ pub(super) fn key(value: &Value) -> String {
 
 fn write_key(value: &Value, out: &mut JsonWriter) {
     match value {
-        Value::Number(number) => match whole(number) {
+        Value::Number(number) => match as_integer(number) {
             Some(whole) => out.raw(whole),
             None => out.raw(number),
         },
@@ -141,8 +141,8 @@ fn write_key(value: &Value, out: &mut JsonWriter) {
     }
 }
 
-/// The same JSON in the same order, with no blanks outside of strings.
-pub(super) fn without_blanks(json: &str) -> String {
+/// Removes whitespace outside strings, preserving member order.
+pub(super) fn minify(json: &str) -> String {
     let (mut in_string, mut is_escaped) = (false, false);
     let stays = |next: &char| {
         in_string ^= *next == '"' && !is_escaped;
@@ -152,27 +152,27 @@ pub(super) fn without_blanks(json: &str) -> String {
     json.chars().filter(stays).collect()
 }
 
-pub(super) fn order(one: &Number, other: &Number) -> Ordering {
-    match (whole(one), whole(other)) {
+pub(super) fn cmp_numbers(one: &Number, other: &Number) -> Ordering {
+    match (as_integer(one), as_integer(other)) {
         (Some(one), Some(other)) => one.cmp(&other),
         _ => float(one).total_cmp(&float(other)),
     }
 }
 
-/// 0.07 is a multiple of 0.01, though their floats say otherwise.
-pub(super) fn is_multiple(number: &Number, of: &Number) -> bool {
-    if let (Some(number), Some(of @ 1..)) = (whole(number), whole(of)) {
-        return number % of == 0;
+/// Tolerates floating-point error, so that 0.07 is a multiple of 0.01.
+pub(super) fn is_multiple(number: &Number, divisor: &Number) -> bool {
+    if let (Some(number), Some(divisor @ 1..)) = (as_integer(number), as_integer(divisor)) {
+        return number % divisor == 0;
     }
-    let quotient = float(number) / float(of);
-    (quotient - quotient.round()).abs() <= quotient.abs() * ROUNDING
+    let quotient = float(number) / float(divisor);
+    (quotient - quotient.round()).abs() <= quotient.abs() * TOLERANCE
 }
 
 pub(super) fn float(number: &Number) -> f64 {
     number.as_f64().unwrap_or_default()
 }
 
-fn whole(number: &Number) -> Option<i128> {
+fn as_integer(number: &Number) -> Option<i128> {
     let float = float(number);
     let is_whole = float.fract() == 0.0 && float.abs() < 1e30;
     number.as_i128().or(is_whole.then_some(float as i128))

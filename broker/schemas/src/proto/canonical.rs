@@ -4,16 +4,15 @@ use std::collections::HashMap;
 
 use super::syntax::{Element, Kind, Range, Setting, Value};
 
-/// The highest field number.
-const MAX_NUMBER: i64 = (1 << 29) - 1;
+const MAX_FIELD_NUMBER: i64 = (1 << 29) - 1;
 
 /// Prints statements grouped by kind. Within a kind they keep their order: payloads identify messages by position.
 pub(super) fn file(file: &Element) -> String {
     body(file, true)
 }
 
-/// Prints statements in their own order, so that the entries of maps keep their positions among nested messages.
-pub(super) fn in_order(file: &Element) -> String {
+/// Prints statements in source order, so that map entry types keep their indexes among nested messages.
+pub(super) fn in_source_order(file: &Element) -> String {
     body(file, false)
 }
 
@@ -68,10 +67,12 @@ fn element(it: &Element, groups: bool) -> String {
         Kind::Package => format!("package {name};\n"),
         Kind::Import => format!("import {label}{};\n", quoted(name.as_bytes())),
         Kind::Reserved => format!("reserved {};\n", ranges()),
-        Kind::Extensions => format!("extensions {}{};\n", ranges(), in_brackets(it)),
-        Kind::Field if it.types.len() == 2 => format!("{label}map<{types}> {name} = {number}{};\n", in_brackets(it)),
-        Kind::Field => format!("{label}{types} {name} = {number}{};\n", in_brackets(it)),
-        Kind::Constant => format!("{name} = {number}{};\n", in_brackets(it)),
+        Kind::Extensions => format!("extensions {}{};\n", ranges(), bracketed_options(it)),
+        Kind::Field if it.types.len() == 2 => {
+            format!("{label}map<{types}> {name} = {number}{};\n", bracketed_options(it))
+        }
+        Kind::Field => format!("{label}{types} {name} = {number}{};\n", bracketed_options(it)),
+        Kind::Constant => format!("{name} = {number}{};\n", bracketed_options(it)),
         Kind::Group => block(format!("{label}group {name} = {number}")),
         Kind::Oneof => block(format!("oneof {name}")),
         Kind::Extend => block(format!("extend {types}")),
@@ -93,13 +94,13 @@ fn element(it: &Element, groups: bool) -> String {
 fn range(range: &Range) -> String {
     match range {
         Range::Numbers(start, None) => start.to_string(),
-        Range::Numbers(start, Some(MAX_NUMBER | i64::MAX)) => format!("{start} to max"),
+        Range::Numbers(start, Some(MAX_FIELD_NUMBER | i64::MAX)) => format!("{start} to max"),
         Range::Numbers(start, Some(end)) => format!("{start} to {end}"),
         Range::Name(name) => quoted(name),
     }
 }
 
-fn in_brackets(of: &Element) -> String {
+fn bracketed_options(of: &Element) -> String {
     match of.options.as_slice() {
         [] => String::new(),
         [only] => format!(" [{}]", setting(only)),
@@ -123,7 +124,7 @@ fn value(it: &Value) -> String {
         Value::Text(bytes) => quoted(bytes),
         Value::List(elements) => format!("[{}]", lines(elements.iter().map(value))),
         Value::Map(entries) => {
-            let each = by_key(entries)
+            let each = group_by_key(entries)
                 .into_iter()
                 .map(|(key, values)| match values.as_slice() {
                     [only] => format!("{key}: {}", value(only)),
@@ -135,7 +136,7 @@ fn value(it: &Value) -> String {
 }
 
 /// The values of each key, in the order in which the keys first appear.
-pub(super) fn by_key(entries: &[(String, Value)]) -> Vec<(&str, Vec<&Value>)> {
+pub(super) fn group_by_key(entries: &[(String, Value)]) -> Vec<(&str, Vec<&Value>)> {
     let (mut all, mut positions) = (Vec::<(&str, Vec<_>)>::new(), HashMap::new());
     for (key, value) in entries {
         let position = *positions.entry(key).or_insert_with(|| {
@@ -147,7 +148,7 @@ pub(super) fn by_key(entries: &[(String, Value)]) -> Vec<(&str, Vec<&Value>)> {
     all
 }
 
-/// The elements of a list, or any other value alone.
+/// Returns a list's elements, or any other value as a one-element slice.
 pub(super) fn elements(value: &Value) -> &[Value] {
     match value {
         Value::List(elements) => elements,

@@ -1,7 +1,8 @@
 //! Checks that a reader's file can read all messages of a writer's, with the verdicts of Confluent's registry.
 //!
-//! Fields match by number, and messages by their name within the package. As in that registry, groups are not compared, and a label
-//! matters only if both files write one. Unlike there, safe changes of a label are accepted, and unsafe ones that pass get a warning.
+//! Fields match by number, and messages by their name within the package. As in Confluent's registry, groups are not
+//! compared, and a label matters only if it is explicit in both files. Deviation: safe label changes are accepted, and
+//! unsafe changes that pass get a warning.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -9,18 +10,18 @@ use prost_reflect::prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax};
 
 use super::Proto;
-use super::print::name_of;
+use super::print::type_name;
 use crate::WorkBudget;
 use crate::schema::MAX_REASONS;
 use crate::validation_error::Result;
 
-/// What it costs to look at a field.
+/// Budget cost of comparing one field.
 const FIELD_STEPS: u64 = 16;
 
 #[derive(Default)]
 pub(crate) struct Comparison {
     /// The reader's and the writer's messages that are still to be compared.
-    waiting: Vec<(MessageDescriptor, MessageDescriptor)>,
+    pending: Vec<(MessageDescriptor, MessageDescriptor)>,
     pub(crate) reasons: Vec<String>,
     pub(crate) warnings: Vec<String>,
 }
@@ -35,8 +36,8 @@ impl Proto {
             ));
             return Ok(comparison);
         }
-        comparison.pair(self.0.messages(), writer.0.messages());
-        while let Some((read, written)) = comparison.waiting.pop() {
+        comparison.pair_by_name(self.0.messages(), writer.0.messages());
+        while let Some((read, written)) = comparison.pending.pop() {
             if !seen.insert([&read, &written].map(|it| it.full_name().to_owned())) {
                 continue;
             }
@@ -44,17 +45,17 @@ impl Proto {
             budget.spend(FIELD_STEPS * (1 + size(&read) + size(&written)) as u64)?;
             comparison.message(&read, &written);
             let groups = written.fields().filter(FieldDescriptor::is_group);
-            let groups: HashSet<_> = groups.map(|it| name_of(&it.kind())).collect();
+            let groups: HashSet<_> = groups.map(|it| type_name(&it.kind())).collect();
             let is_declared =
                 |it: &MessageDescriptor| !it.is_map_entry() && !groups.contains(&format!(".{}", it.full_name()));
-            comparison.pair(read.child_messages(), written.child_messages().filter(is_declared));
+            comparison.pair_by_name(read.child_messages(), written.child_messages().filter(is_declared));
         }
         Ok(comparison)
     }
 }
 
 impl Comparison {
-    fn pair(
+    fn pair_by_name(
         &mut self,
         read: impl Iterator<Item = MessageDescriptor>,
         written: impl Iterator<Item = MessageDescriptor>,
@@ -62,8 +63,8 @@ impl Comparison {
         let mut read: HashMap<_, _> = read.map(|it| (it.name().to_owned(), it)).collect();
         for written in written {
             match read.remove(written.name()) {
-                Some(read) => self.waiting.push((read, written)),
-                None => self.note("MESSAGE_REMOVED", written.full_name(), "the reader lacks this message"),
+                Some(read) => self.pending.push((read, written)),
+                None => self.report("MESSAGE_REMOVED", written.full_name(), "the reader lacks this message"),
             }
         }
     }
@@ -72,7 +73,7 @@ impl Comparison {
         let field_of = |message: &MessageDescriptor, number| message.get_field(number).filter(|it| !it.is_group());
         for field in read.fields().filter(|it| it.is_required() && !it.is_group()) {
             if field_of(written, field.number()).is_none() {
-                self.note("REQUIRED_FIELD_ADDED", field.full_name(), "the writer lacks it");
+                self.report("REQUIRED_FIELD_ADDED", field.full_name(), "the writer lacks it");
             }
         }
         // A oneof that still exists, even under another name, must keep its fields.
@@ -85,10 +86,10 @@ impl Comparison {
             match field_of(read, field.number()) {
                 Some(wanted) => self.field(&wanted, &field),
                 None if field.is_required() => {
-                    self.note("REQUIRED_FIELD_REMOVED", field.full_name(), "the reader lacks it")
+                    self.report("REQUIRED_FIELD_REMOVED", field.full_name(), "the reader lacks it")
                 }
                 None if oneof_of(&field).is_some_and(|oneof| oneofs.contains(oneof.name())) => {
-                    self.note(
+                    self.report(
                         "ONEOF_FIELD_REMOVED",
                         field.full_name(),
                         "the reader would see its oneof as unset",
@@ -98,7 +99,7 @@ impl Comparison {
             }
         }
         for oneof in read.oneofs() {
-            // Each field that is in no oneof can be set beside any other.
+            // A field outside any oneof can be set together with any other field.
             let fields = oneof.fields().filter_map(|field| field_of(written, field.number()));
             let apart: BTreeSet<_> = fields
                 .map(|field| oneof_of(&field).map(|it| it.name().to_owned()).ok_or(field.number()))
@@ -109,7 +110,7 @@ impl Comparison {
                     0 | 1 => "FIELD_MOVED_TO_EXISTING_ONEOF",
                     _ => "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
                 };
-                self.note(kind, oneof.full_name(), reason);
+                self.report(kind, oneof.full_name(), reason);
             }
         }
     }
@@ -117,7 +118,7 @@ impl Comparison {
     fn field(&mut self, wanted: &FieldDescriptor, field: &FieldDescriptor) {
         let (reads, writes) = (wanted.kind(), field.kind());
         let is_number = writes.wire_type() != WireType::LengthDelimited;
-        // A list of numbers may be packed, and is not a number then.
+        // A repeated numeric field may be packed, which a singular field cannot read.
         let loses_list = is_number && field.is_list() && !wanted.is_list();
         let may_be_missing = wanted.is_required() && !field.is_required();
         if (loses_list || may_be_missing) && self.warnings.len() < MAX_REASONS {
@@ -136,26 +137,26 @@ impl Comparison {
             }
             _ if wanted.is_map() != field.is_map() => "FIELD_KIND_CHANGED",
             (Kind::Message(read), Kind::Message(written)) if local_name(read) == local_name(written) => {
-                return self.waiting.push((read.clone(), written.clone()));
+                return self.pending.push((read.clone(), written.clone()));
             }
             (Kind::Message(_), Kind::Message(_)) => "FIELD_NAMED_TYPE_CHANGED",
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
-            _ if family(&reads) != family(&writes) => "FIELD_SCALAR_KIND_CHANGED",
+            _ if type_family(&reads) != type_family(&writes) => "FIELD_SCALAR_KIND_CHANGED",
             _ if is_number && (loses_list || may_be_missing) && has_label(wanted) && has_label(field) => {
                 let reason = "a number cannot become required, or stop being repeated";
-                return self.note("FIELD_NUMERIC_LABEL_CHANGED", field.full_name(), reason);
+                return self.report("FIELD_NUMERIC_LABEL_CHANGED", field.full_name(), reason);
             }
             _ => return,
         };
-        let reason = format!("{} cannot be read as {}", name_of(&writes), name_of(&reads));
-        self.note(change, field.full_name(), &reason);
+        let reason = format!("{} cannot be read as {}", type_name(&writes), type_name(&reads));
+        self.report(change, field.full_name(), &reason);
     }
 
-    fn note(&mut self, kind: &str, place: &str, reason: &str) {
+    fn report(&mut self, kind: &str, path: &str, reason: &str) {
         if self.reasons.len() < MAX_REASONS {
             self.reasons.push(format!(
                 "{kind} at {}: {reason}",
-                crate::validation_error::clipped(place)
+                crate::validation_error::clipped(path)
             ));
         }
     }
@@ -165,10 +166,10 @@ fn local_name(message: &MessageDescriptor) -> &str {
     message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
-/// Whether the file writes a label before a field.
+/// Whether the field has an explicit label in the source.
 fn has_label(field: &FieldDescriptor) -> bool {
-    let is_old = field.parent_file().syntax() == Syntax::Proto2 && field.containing_oneof().is_none();
-    let is_written = is_old || field.is_list() || field.field_descriptor_proto().proto3_optional();
+    let is_proto2 = field.parent_file().syntax() == Syntax::Proto2 && field.containing_oneof().is_none();
+    let is_written = is_proto2 || field.is_list() || field.field_descriptor_proto().proto3_optional();
     is_written && !field.parent_message().is_map_entry()
 }
 
@@ -176,8 +177,8 @@ fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|oneof| !oneof.is_synthetic())
 }
 
-/// One of the types that are read as each other.
-fn family(kind: &Kind) -> Kind {
+/// Maps wire-compatible types to one representative.
+fn type_family(kind: &Kind) -> Kind {
     match kind {
         Kind::Int32 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => Kind::Int64,
         Kind::Sint32 => Kind::Sint64,

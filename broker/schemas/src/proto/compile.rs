@@ -1,4 +1,5 @@
-//! From a file and its references to a descriptor. Imports are found among the references and the [known](super::well_known) files alone.
+//! Compiles a file and its references into a descriptor. Imports resolve only to the references and the
+//! [well-known](super::well_known) files.
 
 use std::collections::HashMap;
 
@@ -11,22 +12,22 @@ use protox::{Compiler, Error};
 use super::{print, well_known};
 use crate::Source;
 
-/// What the file itself is called.
-const NAME: &str = "default";
-/// Brackets in each other, and parts of one name: the libraries recurse for each.
+/// The file name under which the schema itself is compiled.
+const ROOT_FILE: &str = "default";
+/// Limit on nested brackets and on the components of a name, because the Protobuf libraries recurse on both.
 pub(super) const MAX_NESTING: usize = 32;
 
-pub(super) const NOT_FETCHED: &str = "imports are not fetched, so register the file and list it in references";
+pub(super) const IMPORT_HINT: &str = "imports are not fetched, so register the file and list it in references";
 
 struct Files {
-    own: File,
-    others: HashMap<String, File>,
+    root: File,
+    references: HashMap<String, File>,
 }
 
 impl FileResolver for Files {
     fn open_file(&self, name: &str) -> Result<File, Error> {
-        match (self.others.get(name), well_known::file(name)) {
-            _ if name == NAME => Ok(self.own.clone()),
+        match (self.references.get(name), well_known::file(name)) {
+            _ if name == ROOT_FILE => Ok(self.root.clone()),
             (Some(file), _) => Ok(file.clone()),
             (None, Some(text)) => File::from_source(name, &text),
             (None, None) => GoogleFileResolver::new().open_file(name),
@@ -35,7 +36,7 @@ impl FileResolver for Files {
 }
 
 pub(super) fn text(text: &str, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
-    compile(parse(NAME, text)?, sources)
+    compile(parse(ROOT_FILE, text)?, sources)
 }
 
 pub(super) fn descriptor(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
@@ -46,16 +47,17 @@ pub(super) fn descriptor(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Result<F
             "the descriptor has uninterpreted options: send it as protoc writes it, or send the .proto".to_owned(),
         );
     }
-    // Of two names the last one counts.
-    bytes.extend([1 << 3 | 2, NAME.len() as u8]);
-    bytes.extend(NAME.bytes());
+    // Override the file name by appending the field again: the last occurrence wins.
+    bytes.extend([1 << 3 | 2, ROOT_FILE.len() as u8]);
+    bytes.extend(ROOT_FILE.bytes());
     compile(
         File::decode_file_descriptor_proto(bytes.as_slice()).map_err(unreadable)?,
         sources,
     )
 }
 
-/// The text and file of a descriptor that has Confluent's options without importing them, with that import added.
+/// If a descriptor uses Confluent's options without importing them, adds the import and returns the printed and
+/// compiled file.
 pub(super) fn with_confluent_options(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Option<(String, FileDescriptor)> {
     const META: &str = "confluent/meta.proto";
     let imports = FileDescriptorProto::decode(bytes.as_slice()).ok()?.dependency;
@@ -68,37 +70,37 @@ pub(super) fn with_confluent_options(mut bytes: Vec<u8>, sources: &[Source<'_>])
     Some((print::file(&file, false), file)).filter(|(text, _)| text.contains("(.confluent."))
 }
 
-fn compile(own: File, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
-    let others = sources
+fn compile(root: File, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
+    let references = sources
         .iter()
         .map(|it| Ok((it.name.to_owned(), parse(it.name, it.text)?)));
-    let others = others.collect::<Result<_, String>>()?;
-    let mut compiler = Compiler::with_file_resolver(Files { own, others });
-    compiler.open_file(NAME).map_err(told)?;
-    let file = compiler.descriptor_pool().get_file_by_name(NAME);
+    let references = references.collect::<Result<_, String>>()?;
+    let mut compiler = Compiler::with_file_resolver(Files { root, references });
+    compiler.open_file(ROOT_FILE).map_err(error_message)?;
+    let file = compiler.descriptor_pool().get_file_by_name(ROOT_FILE);
     file.ok_or_else(|| "not a Protobuf file".to_owned())
 }
 
 fn parse(name: &str, text: &str) -> Result<File, String> {
-    if nesting(text) > MAX_NESTING {
+    if max_nesting(text) > MAX_NESTING {
         return Err(format!(
             "the schema has more than {MAX_NESTING} levels of brackets, or parts in a name"
         ));
     }
-    File::from_source(name, text).map_err(told)
+    File::from_source(name, text).map_err(error_message)
 }
 
-fn told(error: Error) -> String {
-    // Only this form has line and column.
+fn error_message(error: Error) -> String {
+    // Only the `Debug` output includes the line and column.
     let text = format!("{error:?}");
     let text = text.strip_prefix("default:").unwrap_or(&text).trim_start();
     match error.is_file_not_found() {
-        true => format!("{text}: {NOT_FETCHED}"),
+        true => format!("{text}: {IMPORT_HINT}"),
         false => text.to_owned(),
     }
 }
 
-/// Such options have text in them that nobody has looked at.
+/// Detects uninterpreted options, which contain text that has not been validated.
 fn has_raw_options(message: &DynamicMessage) -> bool {
     let within = |value: &Value| value.as_message().is_some_and(has_raw_options);
     message.fields().any(|(field, value)| {
@@ -108,9 +110,9 @@ fn has_raw_options(message: &DynamicMessage) -> bool {
     })
 }
 
-/// The most brackets that are open at once, or dots in one name, outside of strings and comments.
-fn nesting(text: &str) -> usize {
-    let (mut most, mut open, mut dots) = (0, 0usize, 0);
+/// Returns the maximum bracket depth or number of dots in a name, ignoring strings and comments.
+fn max_nesting(text: &str) -> usize {
+    let (mut max, mut open, mut dots) = (0, 0usize, 0);
     let mut rest = text.chars().peekable();
     while let Some(next) = rest.next() {
         match next {
@@ -133,7 +135,7 @@ fn nesting(text: &str) -> usize {
             }
             _ => {}
         }
-        most = most.max(open).max(dots);
+        max = max.max(open).max(dots);
     }
-    most
+    max
 }

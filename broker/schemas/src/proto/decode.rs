@@ -10,20 +10,20 @@ use super::Proto;
 use super::item::{self, Item};
 use super::validate::is_packed;
 use crate::WorkBudget;
-use crate::json_writer::{JsonWriter, moment};
-use crate::validation_error::{Result, deeper};
+use crate::json_writer::{JsonWriter, timestamp_from_nanos};
+use crate::validation_error::{Result, descend};
 use crate::wire::unzigzag;
 
-/// What it costs to keep an item until its field is written.
+/// Budget cost of buffering a wire value until its field is written.
 const ITEM_STEPS: u64 = 16;
-/// What a field has that is not written.
+/// The value of a field that is absent from the payload.
 const ZERO: Item<'static> = Item {
     wire: WireType::Varint,
     bits: 0,
     bytes: &[],
 };
 
-/// The items of a message, by their fields' numbers.
+/// A message's wire values by field number.
 type Items<'b> = BTreeMap<u32, Vec<Item<'b>>>;
 
 struct Writer<'w> {
@@ -32,23 +32,24 @@ struct Writer<'w> {
 }
 
 impl Proto {
-    pub(crate) fn show(&self, payload: &[u8], budget: &mut WorkBudget, out: &mut JsonWriter) -> Result<()> {
-        let (message, bytes) = self.checked(payload, budget)?;
+    pub(crate) fn write_json(&self, payload: &[u8], budget: &mut WorkBudget, out: &mut JsonWriter) -> Result<()> {
+        let (message, bytes) = self.validate_payload(payload, budget)?;
         Writer { budget, out }.message(&message, &[Item { bytes, ..ZERO }], 0)
     }
 }
 
 impl Writer<'_> {
-    /// A message that comes in several parts is all of them.
-    fn message(&mut self, of: &MessageDescriptor, parts: &[Item<'_>], depth: usize) -> Result<()> {
-        let (items, depth) = (self.items(of, parts)?, deeper(depth)?);
-        let of_field = |number: u32| items.get(&number).map_or(&[][..], Vec::as_slice);
-        let bits = |number| of_field(number).last().map_or(0, |item| item.bits);
-        let known = of.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
+    /// If a message occurs in several parts, they are merged.
+    fn message(&mut self, desc: &MessageDescriptor, parts: &[Item<'_>], depth: usize) -> Result<()> {
+        let (items, depth) = (self.items(desc, parts)?, descend(depth)?);
+        let items_of = |number: u32| items.get(&number).map_or(&[][..], Vec::as_slice);
+        let bits = |number| items_of(number).last().map_or(0, |item| item.bits);
+        let known = desc.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
         if known == "Timestamp"
-            && let Some(at) = moment(i128::from(bits(1) as i64) * 1_000_000_000 + i128::from(bits(2) as i32))
+            && let Some(at) =
+                timestamp_from_nanos(i128::from(bits(1) as i64) * 1_000_000_000 + i128::from(bits(2) as i32))
         {
-            self.out.string(&self.out.time(at, 1));
+            self.out.string(&self.out.format_time(at, 1));
             return Ok(());
         }
         let wrapped = match known {
@@ -56,29 +57,29 @@ impl Writer<'_> {
             "EnumValue" => None,
             _ => (known == "Struct" || known.ends_with("Value")).then_some(1),
         };
-        if let Some(field) = wrapped.and_then(|number| of.get_field(number)) {
-            return self.field(&field, of_field(field.number()), depth);
+        if let Some(field) = wrapped.and_then(|number| desc.get_field(number)) {
+            return self.field(&field, items_of(field.number()), depth);
         }
         self.out.raw('{');
-        for field in of.fields() {
+        for field in desc.fields() {
             self.budget.spend(1)?;
             if items.contains_key(&field.number()) || !field.supports_presence() {
                 self.out.member(field.name());
-                self.field(&field, of_field(field.number()), depth)?;
+                self.field(&field, items_of(field.number()), depth)?;
             }
         }
         self.out.raw('}');
         Ok(())
     }
 
-    fn items<'b>(&mut self, of: &MessageDescriptor, parts: &[Item<'b>]) -> Result<Items<'b>> {
+    fn items<'b>(&mut self, desc: &MessageDescriptor, parts: &[Item<'b>]) -> Result<Items<'b>> {
         let (mut items, mut chosen) = (Items::new(), BTreeMap::new());
         for mut rest in parts.iter().map(|part| part.bytes) {
             while !rest.is_empty() {
                 self.budget.spend(ITEM_STEPS)?;
                 let (number, item) = item::next(&mut rest, 0)?;
-                let Some(field) = of.get_field(number) else { continue };
-                // Of a oneof the last one counts.
+                let Some(field) = desc.get_field(number) else { continue };
+                // The last field of a oneof wins.
                 let before = field
                     .field_descriptor_proto()
                     .oneof_index
@@ -118,16 +119,16 @@ impl Writer<'_> {
     }
 
     fn map(&mut self, entry: &MessageDescriptor, items: &[Item<'_>], depth: usize) -> Result<()> {
-        let (of_keys, of_values) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
         let mut entries = BTreeMap::new();
         for item in items {
             let mut both = self.items(entry, &[*item])?;
             let key = both.get(&1).and_then(|keys| keys.last().copied()).unwrap_or(ZERO);
-            let name = match of_keys {
+            let name = match key_kind {
                 Kind::String => String::from_utf8_lossy(key.bytes).into_owned(),
                 _ => {
                     let mut name = JsonWriter::text();
-                    scalar(&of_keys, key, &mut name);
+                    scalar(&key_kind, key, &mut name);
                     name.finish()
                 }
             };
@@ -136,7 +137,7 @@ impl Writer<'_> {
         self.out.raw('{');
         for (name, value) in entries {
             self.out.member(&name);
-            self.value(&of_values, &value, depth)?;
+            self.value(&value_kind, &value, depth)?;
         }
         self.out.raw('}');
         Ok(())
@@ -144,11 +145,11 @@ impl Writer<'_> {
 
     fn value(&mut self, kind: &Kind, items: &[Item<'_>], depth: usize) -> Result<()> {
         self.out.check_size()?;
-        if let Kind::Message(of) = kind {
-            return self.message(of, items, depth);
+        if let Kind::Message(desc) = kind {
+            return self.message(desc, items, depth);
         }
         let item = items.last().copied().unwrap_or(ZERO);
-        self.budget.spend_on(item.bytes.len())?;
+        self.budget.spend_bytes(item.bytes.len())?;
         scalar(kind, item, self.out);
         Ok(())
     }
@@ -167,8 +168,8 @@ fn scalar(kind: &Kind, Item { bits, bytes, .. }: Item<'_>, out: &mut JsonWriter)
         Kind::Bool => out.raw(bits != 0),
         Kind::String => out.string(&String::from_utf8_lossy(bytes)),
         Kind::Bytes | Kind::Message(_) => out.bytes(bytes),
-        Kind::Enum(of) if of.full_name() == "google.protobuf.NullValue" => out.raw("null"),
-        Kind::Enum(of) => match of.get_value(bits as i32) {
+        Kind::Enum(desc) if desc.full_name() == "google.protobuf.NullValue" => out.raw("null"),
+        Kind::Enum(desc) => match desc.get_value(bits as i32) {
             Some(value) => out.string(value.name()),
             None => out.raw(bits as i32),
         },

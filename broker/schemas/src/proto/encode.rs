@@ -1,7 +1,7 @@
 //! Encodes JSON, as [`decode`](super::decode) produces it, as a payload. JSON field names are accepted too, and `null` omits a field.
 //!
-//! A file can have many messages, and consumers read one. It is that of `@type`, else that of the value before, else the only one
-//! that is no part of another.
+//! A file can define many message types, but consumers expect a specific one. The encoder uses `@type`, or else the
+//! type of the previous value, or else the only top-level message that no other message uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +12,10 @@ use super::Proto;
 use crate::WorkBudget;
 use crate::json_input::{JsonInput, no_such_field};
 use crate::json_writer::quoted;
-use crate::validation_error::{Result, clipped, deeper, mismatch};
+use crate::validation_error::{Result, clipped, descend, mismatch};
 use crate::wire::{put_varint, zigzag};
 
-/// The member that names the message.
+/// The JSON member that selects the message type.
 const TYPE: &str = "@type";
 const BILLION: i128 = 1_000_000_000;
 
@@ -27,20 +27,22 @@ impl Proto {
     pub(crate) fn write(
         &self,
         input: JsonInput<'_>,
-        before: Option<(&Proto, &[u8])>,
+        previous: Option<(&Proto, &[u8])>,
         budget: &mut WorkBudget,
     ) -> Result<Vec<u8>> {
         let mut members = input.members(budget)?;
-        let message = match (members.remove(TYPE), before) {
-            (Some(name), _) => self.called(&name.text().map_err(|it| it.inside(TYPE))?)?,
-            (None, Some((schema, payload))) => self.called(schema.checked(payload, budget)?.0.full_name())?,
-            (None, None) => self.outermost(budget)?,
+        let message = match (members.remove(TYPE), previous) {
+            (Some(name), _) => self.message_by_name(&name.text().map_err(|it| it.in_field(TYPE))?)?,
+            (None, Some((schema, payload))) => {
+                self.message_by_name(schema.validate_payload(payload, budget)?.0.full_name())?
+            }
+            (None, None) => self.root_message(budget)?,
         };
         let mut out = Vec::new();
-        match &self.places_of(&message)[..] {
+        match &self.index_path(&message)[..] {
             [0] => out.push(0),
-            places => {
-                let numbers = std::iter::once(places.len()).chain(places.iter().copied());
+            indexes => {
+                let numbers = std::iter::once(indexes.len()).chain(indexes.iter().copied());
                 numbers.for_each(|number| put_varint(zigzag(number as i64), &mut out));
             }
         }
@@ -48,7 +50,7 @@ impl Proto {
         Ok(out)
     }
 
-    fn called(&self, name: &str) -> Result<MessageDescriptor> {
+    fn message_by_name(&self, name: &str) -> Result<MessageDescriptor> {
         let found = self.0.parent_pool().get_message_by_name(name);
         let found = found.filter(|message| message.parent_file() == self.0 && !message.is_map_entry());
         found.ok_or_else(|| {
@@ -59,7 +61,7 @@ impl Proto {
         })
     }
 
-    fn outermost(&self, budget: &mut WorkBudget) -> Result<MessageDescriptor> {
+    fn root_message(&self, budget: &mut WorkBudget) -> Result<MessageDescriptor> {
         let mut parts = BTreeSet::new();
         for outer in self.0.messages() {
             let mut within = vec![outer.clone()];
@@ -79,26 +81,26 @@ impl Proto {
         }
     }
 
-    /// Its place in the file, and in each message around it.
-    fn places_of(&self, message: &MessageDescriptor) -> Vec<usize> {
-        let mut places = Vec::new();
+    /// Returns the message's index path, from the file down through the enclosing messages.
+    fn index_path(&self, message: &MessageDescriptor) -> Vec<usize> {
+        let mut indexes = Vec::new();
         for inner in std::iter::successors(Some(message.clone()), MessageDescriptor::parent_message) {
-            places.extend(match inner.parent_message() {
+            indexes.extend(match inner.parent_message() {
                 Some(outer) => outer.child_messages().position(|it| it == inner),
                 None => self.0.messages().position(|it| it == inner),
             });
         }
-        places.reverse();
-        places
+        indexes.reverse();
+        indexes
     }
 }
 
 impl Writer<'_> {
-    fn message(&mut self, of: &MessageDescriptor, input: JsonInput<'_>, depth: usize) -> Result<Vec<u8>> {
-        let (mut out, depth) = (Vec::new(), deeper(depth)?);
-        let known = of.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
+    fn message(&mut self, desc: &MessageDescriptor, input: JsonInput<'_>, depth: usize) -> Result<Vec<u8>> {
+        let (mut out, depth) = (Vec::new(), descend(depth)?);
+        let known = desc.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
         if known == "Timestamp" && input.is_text() {
-            let at = input.moment()?;
+            let at = input.timestamp_nanos()?;
             for (number, part) in [(1, at.div_euclid(BILLION)), (2, at.rem_euclid(BILLION))] {
                 tag(number, WireType::Varint, &mut out);
                 put_varint(part as u64, &mut out);
@@ -115,35 +117,43 @@ impl Writer<'_> {
             ("EnumValue", _) => None,
             _ => (known == "Struct" || known.ends_with("Value")).then_some(1),
         };
-        match wrapped.and_then(|number| of.get_field(number)) {
+        match wrapped.and_then(|number| desc.get_field(number)) {
             Some(field) => self.field(&field, input, &mut out, depth)?,
             None => {
                 let members = input.members(self.0)?;
-                self.fields(of, members, &mut out, depth)?;
+                self.fields(desc, members, &mut out, depth)?;
             }
         }
         Ok(out)
     }
 
-    fn fields(&mut self, of: &MessageDescriptor, members: Members<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
+    fn fields(
+        &mut self,
+        desc: &MessageDescriptor,
+        members: Members<'_>,
+        out: &mut Vec<u8>,
+        depth: usize,
+    ) -> Result<()> {
         let (mut fields, mut chosen) = (BTreeMap::new(), BTreeMap::new());
         for (name, member) in members {
-            let field = of.get_field_by_name(&name).or_else(|| of.get_field_by_json_name(&name));
+            let field = desc
+                .get_field_by_name(&name)
+                .or_else(|| desc.get_field_by_json_name(&name));
             let field = field.ok_or_else(|| no_such_field(&name))?;
-            if member.is_null() && !has_null(&field) {
+            if member.is_null() && !accepts_null(&field) {
                 continue;
             }
             let oneof = field.field_descriptor_proto().oneof_index;
             let other = oneof.and_then(|oneof| chosen.insert(oneof, name.clone()));
             let twice = fields.insert(field.number(), (field, member));
             if let Some(other) = other.or(twice.map(|(field, _)| field.json_name().to_owned())) {
-                let why = format!("conflicts with {}: omit one, or set it to null", clipped(&other));
-                return Err(mismatch(why).inside(&name));
+                let reason = format!("conflicts with {}: omit one, or set it to null", clipped(&other));
+                return Err(mismatch(reason).in_field(&name));
             }
         }
         for (field, member) in fields.into_values() {
             self.field(&field, member, out, depth)
-                .map_err(|it| it.inside(field.name()))?;
+                .map_err(|it| it.in_field(field.name()))?;
         }
         Ok(())
     }
@@ -151,20 +161,20 @@ impl Writer<'_> {
     fn field(&mut self, field: &FieldDescriptor, input: JsonInput<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
         let kind = field.kind();
         if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
-            let (of_keys, of_values) = (entry.map_entry_key_field(), entry.map_entry_value_field());
+            let (key_field, value_field) = (entry.map_entry_key_field(), entry.map_entry_value_field());
             for (name, member) in input.members(self.0)? {
-                let json = if of_keys.kind() == Kind::String {
+                let json = if key_field.kind() == Kind::String {
                     quoted(&name)
                 } else {
                     name.clone()
                 };
                 let mut both = Vec::new();
-                let key = JsonInput::of(json.as_bytes(), self.0);
-                key.and_then(|key| self.item(&of_keys, key, &mut both, depth))
-                    .and_then(|()| self.item(&of_values, member, &mut both, depth))
-                    .map_err(|it| it.inside(&name))?;
+                let key = JsonInput::parse(json.as_bytes(), self.0);
+                key.and_then(|key| self.item(&key_field, key, &mut both, depth))
+                    .and_then(|()| self.item(&value_field, member, &mut both, depth))
+                    .map_err(|it| it.in_field(&name))?;
                 tag(field.number(), WireType::LengthDelimited, out);
-                sized(&both, out);
+                length_prefixed(&both, out);
             }
             return Ok(());
         }
@@ -177,27 +187,27 @@ impl Writer<'_> {
                 true => scalar(&kind, element, &mut packed),
                 false => self.item(field, element, out, depth),
             };
-            written.map_err(|it| it.inside(&index.to_string()))?;
+            written.map_err(|it| it.in_field(&index.to_string()))?;
         }
         if !packed.is_empty() {
             tag(field.number(), WireType::LengthDelimited, out);
-            sized(&packed, out);
+            length_prefixed(&packed, out);
         }
         Ok(())
     }
 
-    /// One value with the number of its field.
+    /// Encodes one value with its field's tag.
     fn item(&mut self, field: &FieldDescriptor, input: JsonInput<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
-        self.0.spend_on(input.json().len())?;
+        self.0.spend_bytes(input.json().len())?;
         match field.kind() {
-            Kind::Message(of) if field.is_group() => {
+            Kind::Message(desc) if field.is_group() => {
                 tag(field.number(), WireType::StartGroup, out);
-                out.extend(self.message(&of, input, depth)?);
+                out.extend(self.message(&desc, input, depth)?);
                 tag(field.number(), WireType::EndGroup, out);
             }
-            Kind::Message(of) => {
+            Kind::Message(desc) => {
                 tag(field.number(), WireType::LengthDelimited, out);
-                sized(&self.message(&of, input, depth)?, out);
+                length_prefixed(&self.message(&desc, input, depth)?, out);
             }
             kind => {
                 tag(field.number(), kind.wire_type(), out);
@@ -209,11 +219,11 @@ impl Writer<'_> {
 }
 
 /// Whether `null` is a value of the field.
-fn has_null(field: &FieldDescriptor) -> bool {
+fn accepts_null(field: &FieldDescriptor) -> bool {
     match field.kind() {
         _ if field.is_list() => false,
-        Kind::Message(of) => of.full_name() == "google.protobuf.Value",
-        Kind::Enum(of) => of.full_name() == "google.protobuf.NullValue",
+        Kind::Message(desc) => desc.full_name() == "google.protobuf.Value",
+        Kind::Enum(desc) => desc.full_name() == "google.protobuf.NullValue",
         _ => false,
     }
 }
@@ -222,31 +232,31 @@ fn scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result<()> {
     match kind {
         Kind::Double => out.extend(input.double()?.to_le_bytes()),
         Kind::Float => out.extend(input.float()?.to_le_bytes()),
-        Kind::Int32 => put_varint(i64::from(input.whole::<i32>()?) as u64, out),
-        Kind::Int64 => put_varint(input.whole::<i64>()? as u64, out),
-        Kind::Uint32 => put_varint(input.whole::<u32>()?.into(), out),
-        Kind::Uint64 => put_varint(input.whole()?, out),
-        Kind::Sint32 => put_varint(zigzag(input.whole::<i32>()?.into()), out),
-        Kind::Sint64 => put_varint(zigzag(input.whole()?), out),
-        Kind::Fixed32 => out.extend(input.whole::<u32>()?.to_le_bytes()),
-        Kind::Fixed64 => out.extend(input.whole::<u64>()?.to_le_bytes()),
-        Kind::Sfixed32 => out.extend(input.whole::<i32>()?.to_le_bytes()),
-        Kind::Sfixed64 => out.extend(input.whole::<i64>()?.to_le_bytes()),
+        Kind::Int32 => put_varint(i64::from(input.integer::<i32>()?) as u64, out),
+        Kind::Int64 => put_varint(input.integer::<i64>()? as u64, out),
+        Kind::Uint32 => put_varint(input.integer::<u32>()?.into(), out),
+        Kind::Uint64 => put_varint(input.integer()?, out),
+        Kind::Sint32 => put_varint(zigzag(input.integer::<i32>()?.into()), out),
+        Kind::Sint64 => put_varint(zigzag(input.integer()?), out),
+        Kind::Fixed32 => out.extend(input.integer::<u32>()?.to_le_bytes()),
+        Kind::Fixed64 => out.extend(input.integer::<u64>()?.to_le_bytes()),
+        Kind::Sfixed32 => out.extend(input.integer::<i32>()?.to_le_bytes()),
+        Kind::Sfixed64 => out.extend(input.integer::<i64>()?.to_le_bytes()),
         Kind::Bool => out.push(input.boolean()?.into()),
-        Kind::String => sized(input.text()?.as_bytes(), out),
-        Kind::Bytes | Kind::Message(_) => sized(&input.bytes()?, out),
-        Kind::Enum(of) if of.full_name() == "google.protobuf.NullValue" && input.is_null() => out.push(0),
-        Kind::Enum(of) => {
-            // Those of proto3 may have numbers without a name.
-            let is_open = of.parent_file().syntax() == Syntax::Proto3;
+        Kind::String => length_prefixed(input.text()?.as_bytes(), out),
+        Kind::Bytes | Kind::Message(_) => length_prefixed(&input.bytes()?, out),
+        Kind::Enum(desc) if desc.full_name() == "google.protobuf.NullValue" && input.is_null() => out.push(0),
+        Kind::Enum(desc) => {
+            // proto3 enums are open: they accept numbers that have no name.
+            let is_open = desc.parent_file().syntax() == Syntax::Proto3;
             let number = match input.text() {
-                Ok(name) => of.get_value_by_name(&name).map(|value| value.number()),
+                Ok(name) => desc.get_value_by_name(&name).map(|value| value.number()),
                 Err(_) => input
-                    .whole::<i32>()
+                    .integer::<i32>()
                     .ok()
-                    .filter(|it| is_open || of.get_value(*it).is_some()),
+                    .filter(|it| is_open || desc.get_value(*it).is_some()),
             };
-            let number = number.ok_or_else(|| input.is_not("a value of the enum"))?;
+            let number = number.ok_or_else(|| input.expected("a value of the enum"))?;
             put_varint(i64::from(number) as u64, out);
         }
     }
@@ -257,7 +267,7 @@ fn tag(number: u32, wire: WireType, out: &mut Vec<u8>) {
     put_varint(u64::from(number) << 3 | wire as u64, out);
 }
 
-fn sized(bytes: &[u8], out: &mut Vec<u8>) {
+fn length_prefixed(bytes: &[u8], out: &mut Vec<u8>) {
     put_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }

@@ -11,8 +11,8 @@ use super::syntax::{self, Element, Kind};
 use super::{canonical, compile, rewrite, well_known};
 use crate::Source;
 
-/// `refusal`: the compiler's error for the file as it is.
-pub(super) fn compile(text: &str, sources: &[Source<'_>], refusal: String) -> Result<FileDescriptor, String> {
+/// `original` is the compiler's error for the unmodified file.
+pub(super) fn compile(text: &str, sources: &[Source<'_>], original: String) -> Result<FileDescriptor, String> {
     let attempt = |keeps_options| {
         let own = repaired(text, sources, keeps_options)?;
         let texts: Vec<_> = sources
@@ -27,12 +27,12 @@ pub(super) fn compile(text: &str, sources: &[Source<'_>], refusal: String) -> Re
     };
     match attempt(true).filter(Result::is_ok).or_else(|| attempt(false)) {
         Some(Ok(file)) => Ok(file),
-        // Lines and columns of the copy would mislead.
+        // Strip the line and column, which refer to the repaired copy.
         Some(Err(error)) => match error.trim_start_matches(|it: char| it.is_ascii_digit() || ": ".contains(it)) {
-            reason if refusal.ends_with(reason) || refusal.ends_with(compile::NOT_FETCHED) => Err(refusal),
+            reason if original.ends_with(reason) || original.ends_with(compile::IMPORT_HINT) => Err(original),
             reason => Err(reason.to_owned()),
         },
-        None => Err(refusal),
+        None => Err(original),
     }
 }
 
@@ -41,13 +41,13 @@ fn repaired(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<S
     let (mut needed, mut imported) = (BTreeSet::new(), HashSet::new());
     let package = file.children.iter().find(|it| it.kind == Kind::Package);
     let own = package.map(|it| it.name.clone()).unwrap_or_default();
-    let is_new = file
+    let is_proto3 = file
         .children
         .iter()
         .any(|it| it.kind == Kind::Syntax && it.name == "proto3");
-    file.each(&mut |element| {
+    file.walk(&mut |element| {
         // Normalizing sorts negative values before the zero that `proto3` wants first.
-        if is_new && element.kind == Kind::Enum {
+        if is_proto3 && element.kind == Kind::Enum {
             element.children.sort_by_key(|it| it.number != 0);
         }
         element
@@ -63,7 +63,7 @@ fn repaired(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<S
             .map(|it| &mut it.name);
         for name in options.chain(&mut element.types) {
             *name = name.replace('-', "_");
-            let known = well_known::defining(name.trim_start_matches('.'));
+            let known = well_known::defining_file(name.trim_start_matches('.'));
             if let Some(known) = known.filter(|it| it.package_name() != own) {
                 needed.insert(known.name().to_owned());
                 // In a package such as `io.confluent.shop`, the relative name would resolve within `io`.
@@ -79,5 +79,5 @@ fn repaired(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<S
     }));
     file.children
         .retain(|it| it.kind != Kind::Import || exists(&it.name) && imported.insert(it.name.clone()));
-    Some(canonical::in_order(&file))
+    Some(canonical::in_source_order(&file))
 }

@@ -1,8 +1,10 @@
-//! Protobuf, `proto2` and `proto3`: a schema is a `.proto` file, or its descriptor in base64, of which [`print`] makes one.
+//! Protobuf (`proto2` and `proto3`). A schema is a `.proto` file, or a base64 descriptor that [`print`] converts to
+//! one.
 //!
 //! The stored text is printed from the file's [`syntax`], by [`rewrite`] and [`canonical`].
 //!
-//! A payload begins with the place of its message in the file. [`validate`] and [`decode`] read it, [`encode`] makes it, [`compatibility`] looks at two files.
+//! A payload starts with the index path of its message type in the file. [`validate`] and [`decode`] read payloads,
+//! [`encode`] writes them, and [`compatibility`] compares two files.
 
 mod canonical;
 mod compatibility;
@@ -27,12 +29,12 @@ use prost_reflect::FileDescriptor;
 use crate::schema::Forms;
 use crate::{Invalid, Source};
 
-/// The field of a descriptor that has comments and lines.
+/// Number of the descriptor field that holds comments and source locations.
 const SOURCE_CODE_INFO: u32 = 9;
-/// What a message takes in memory, also one of a file that is imported.
+/// Estimated memory per message type, including imported types.
 const MESSAGE_BYTES: usize = 16 << 10;
 
-/// A file with those that it imports, and whether it needed [`lenient`] compilation.
+/// A compiled file with its imports, and whether it needed [`lenient`] compilation.
 pub(crate) struct Proto(FileDescriptor, bool);
 
 impl Proto {
@@ -45,7 +47,7 @@ impl Proto {
             };
             let strict = compile::text(&text, sources);
             let is_strict = strict.is_ok();
-            let file = strict.or_else(|refusal| lenient::compile(&text, sources, refusal))?;
+            let file = strict.or_else(|error| lenient::compile(&text, sources, error))?;
             let annotated = descriptor
                 .clone()
                 .and_then(|it| compile::with_confluent_options(it, sources));
@@ -75,7 +77,7 @@ impl Proto {
             };
             Ok((Proto(file, !is_strict), forms))
         };
-        // The libraries trust descriptors more than those of strangers deserve.
+        // The Protobuf libraries can panic on malformed descriptors from untrusted clients.
         let parsed = std::panic::catch_unwind(parse);
         parsed
             .unwrap_or_else(|_| Err("the descriptor is inconsistent".to_owned()))
@@ -93,7 +95,7 @@ impl Proto {
         Some(canonical::file(&tree))
     }
 
-    /// The position of each declared message, counting the entries of maps.
+    /// The index path of each declared message. Implicit map entry types take up an index too.
     pub(crate) fn indexes(&self) -> BTreeMap<String, Vec<i32>> {
         let all = self.0.parent_pool().all_messages();
         let own = all.filter(|it| it.parent_file() == self.0 && !it.is_map_entry());
@@ -111,7 +113,7 @@ impl Proto {
         BASE64_STANDARD.encode(kept)
     }
 
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn memory_size(&self) -> usize {
         self.0.parent_pool().all_messages().len() * MESSAGE_BYTES
     }
 }

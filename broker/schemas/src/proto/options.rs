@@ -1,11 +1,11 @@
-//! Options and literals, as a `.proto` writes them.
+//! Prints options and literals in `.proto` syntax.
 
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::text_format::FormatOptions;
 use prost_reflect::{DynamicMessage, Kind, Value};
 
-/// Each as `name = value`.
-pub(super) fn each(options: &DynamicMessage) -> Vec<String> {
+/// Formats each option as `name = value`.
+pub(super) fn format_all(options: &DynamicMessage) -> Vec<String> {
     let own = options
         .fields()
         .map(|(field, value)| (field.name().to_owned(), field.kind(), value));
@@ -23,11 +23,11 @@ pub(super) fn each(options: &DynamicMessage) -> Vec<String> {
     all
 }
 
-/// Those of a field, with what is written like one.
-pub(super) fn of_field(field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage) -> Vec<String> {
+/// Formats a field's options, including the pseudo-options `default` and `json_name`.
+pub(super) fn for_field(field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage) -> Vec<String> {
     let default = field.default_value.as_ref().map(|value| match kind {
         Kind::String => format!("default = {}", quoted(value.as_bytes())),
-        // A descriptor has these escaped already.
+        // Descriptors store `bytes` defaults already escaped.
         Kind::Bytes => format!("default = \"{value}\""),
         _ => format!("default = {value}"),
     });
@@ -37,10 +37,14 @@ pub(super) fn of_field(field: &FieldDescriptorProto, kind: &Kind, options: &Dyna
         .filter(|name| **name != camel_case(field.name()));
     let json_name = json_name.filter(|_| field.extendee.is_none());
     let json_name = json_name.map(|name| format!("json_name = {}", quoted(name.as_bytes())));
-    default.into_iter().chain(json_name).chain(each(options)).collect()
+    default
+        .into_iter()
+        .chain(json_name)
+        .chain(format_all(options))
+        .collect()
 }
 
-/// What stands behind a field's number.
+/// Formats the option list that follows a field's number.
 pub(super) fn in_brackets(options: &[String]) -> String {
     match options {
         [] => String::new(),
@@ -69,7 +73,7 @@ fn literal(value: &Value, kind: &Kind) -> Option<String> {
     })
 }
 
-/// As the library would write it, but for maps, whose order it leaves to chance.
+/// Like `prost_reflect`'s text format, but sorts map entries to make the output deterministic.
 fn aggregate(message: &DynamicMessage) -> String {
     let (mut rest, mut parts) = (message.clone(), Vec::new());
     for (field, value) in message.fields() {
@@ -94,7 +98,7 @@ fn aggregate(message: &DynamicMessage) -> String {
     format!("{{ {} }}", parts.join(", "))
 }
 
-/// The name that a field has in JSON unless it says another.
+/// A field's default JSON name.
 fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut whole = words.next().unwrap_or_default().to_owned();

@@ -1,4 +1,5 @@
-//! A descriptor as a `.proto`, without comments. Messages keep their places, also among the entries of maps: payloads name them so.
+//! Prints a descriptor as a `.proto` file without comments. Message order is preserved, including map entry types,
+//! because payloads identify messages by index.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -16,25 +17,25 @@ struct Printer {
     text: String,
     level: usize,
     syntax: Syntax,
-    /// Imports, fields and the values of enums are sorted.
-    sorts: bool,
+    /// Whether to sort imports, fields and enum values.
+    sort: bool,
     groups: HashSet<String>,
 }
 
 /// The messages of a scope that are not printed yet.
-struct Waiting {
+struct PendingMessages {
     all: VecDeque<MessageDescriptor>,
-    /// Those that a field declares: groups, and the entries of maps.
-    of_fields: HashSet<String>,
+    /// Messages that a field declares implicitly: groups and map entries.
+    implicit: HashSet<String>,
 }
 
-pub(super) fn file(file: &FileDescriptor, sorts: bool) -> String {
+pub(super) fn file(file: &FileDescriptor, sort: bool) -> String {
     let (syntax, proto) = (file.syntax(), file.file_descriptor_proto());
     let mut printer = Printer {
         text: String::new(),
         level: 0,
         syntax,
-        sorts,
+        sort,
         groups: HashSet::new(),
     };
     printer.line(&format!(
@@ -45,11 +46,11 @@ pub(super) fn file(file: &FileDescriptor, sorts: bool) -> String {
         printer.line(&format!("package {};", file.package_name()));
     }
     let mut imports: Vec<_> = proto.dependency.iter().zip(0..).collect();
-    if sorts {
+    if sort {
         imports.sort();
     }
-    for (import, place) in imports {
-        let public = if proto.public_dependency.contains(&place) {
+    for (import, index) in imports {
+        let public = if proto.public_dependency.contains(&index) {
             "public "
         } else {
             ""
@@ -80,10 +81,10 @@ impl Printer {
                 .filter(|it| it.is_group())
                 .map(ExtensionDescriptor::kind),
         );
-        let of_fields = declared.map(|kind| name_of(&kind)).collect();
-        let mut waiting = Waiting { all, of_fields };
-        // The library has them by their numbers.
-        if !self.sorts {
+        let implicit = declared.map(|kind| type_name(&kind)).collect();
+        let mut pending = PendingMessages { all, implicit };
+        // `prost_reflect` returns fields in number order, so restore the declaration order.
+        if !self.sort {
             fields.sort_by_key(|field| field.path().last().copied());
         }
         let mut oneofs = HashSet::new();
@@ -91,18 +92,18 @@ impl Printer {
             let Some(oneof) = field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) else {
                 self.messages_before(
                     Some(&field.kind()).filter(|_| field.is_map() || field.is_group()),
-                    &mut waiting,
+                    &mut pending,
                 );
                 self.field(field.field_descriptor_proto(), &field.kind(), &field.options(), false);
                 continue;
             };
             if oneofs.insert(oneof.name().to_owned()) {
                 let mut members: Vec<_> = oneof.fields().collect();
-                if self.sorts {
+                if self.sort {
                     members.sort_by_key(FieldDescriptor::number);
                 }
                 for group in members.iter().filter(|member| member.is_group()) {
-                    self.messages_before(Some(&group.kind()), &mut waiting);
+                    self.messages_before(Some(&group.kind()), &mut pending);
                 }
                 self.block(&format!("oneof {}", oneof.name()), |this| {
                     this.options(&oneof.options());
@@ -113,7 +114,7 @@ impl Printer {
             }
         }
         for extension in extensions {
-            self.messages_before(Some(&extension.kind()).filter(|_| extension.is_group()), &mut waiting);
+            self.messages_before(Some(&extension.kind()).filter(|_| extension.is_group()), &mut pending);
             self.block(
                 &format!("extend .{}", extension.containing_message().full_name()),
                 |this| {
@@ -126,23 +127,23 @@ impl Printer {
                 },
             );
         }
-        while let Some(message) = waiting.all.pop_front() {
-            self.message(&message, &waiting);
+        while let Some(message) = pending.all.pop_front() {
+            self.message(&message, &pending);
         }
     }
 
-    /// Those that stand before the one that a field is about to declare.
-    fn messages_before(&mut self, declared: Option<&Kind>, waiting: &mut Waiting) {
+    /// Prints the pending messages that precede `declared`, the group or map entry type of the next field.
+    fn messages_before(&mut self, declared: Option<&Kind>, pending: &mut PendingMessages) {
         let Some(declared) = declared.and_then(Kind::as_message) else {
             return;
         };
-        while let Some(message) = waiting.all.pop_front_if(|message| message.path() < declared.path()) {
-            self.message(&message, waiting);
+        while let Some(message) = pending.all.pop_front_if(|message| message.path() < declared.path()) {
+            self.message(&message, pending);
         }
     }
 
-    fn message(&mut self, message: &MessageDescriptor, waiting: &Waiting) {
-        if !waiting.of_fields.contains(&format!(".{}", message.full_name())) {
+    fn message(&mut self, message: &MessageDescriptor, pending: &PendingMessages) {
+        if !pending.implicit.contains(&format!(".{}", message.full_name())) {
             self.block(&format!("message {}", message.name()), |this| this.body(message));
         }
     }
@@ -160,10 +161,10 @@ impl Printer {
     }
 
     fn field(&mut self, field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage, is_in_oneof: bool) {
-        let behind = format!(
+        let suffix = format!(
             "= {}{}",
             field.number(),
-            in_brackets(&options::of_field(field, kind, options))
+            in_brackets(&options::for_field(field, kind, options))
         );
         let label = match field.label() {
             Label::Repeated => "repeated ",
@@ -174,16 +175,16 @@ impl Printer {
         match kind.as_message() {
             Some(entry) if entry.is_map_entry() => {
                 let [key, value] =
-                    [entry.map_entry_key_field(), entry.map_entry_value_field()].map(|it| name_of(&it.kind()));
-                self.line(&format!("map<{key}, {value}> {} {behind};", field.name()));
+                    [entry.map_entry_key_field(), entry.map_entry_value_field()].map(|it| type_name(&it.kind()));
+                self.line(&format!("map<{key}, {value}> {} {suffix};", field.name()));
             }
-            // Each is printed once: a descriptor may say that a group has itself in it.
+            // Print each group only once, because a descriptor may contain a recursive group.
             Some(group) if field.r#type() == Type::Group && self.is_new_group(group) => {
-                self.block(&format!("{label}group {} {behind}", group.name()), |this| {
+                self.block(&format!("{label}group {} {suffix}", group.name()), |this| {
                     this.body(group)
                 });
             }
-            _ => self.line(&format!("{label}{} {} {behind};", name_of(kind), field.name())),
+            _ => self.line(&format!("{label}{} {} {suffix};", type_name(kind), field.name())),
         }
     }
 
@@ -193,13 +194,13 @@ impl Printer {
 
     fn enumeration(&mut self, enumeration: &EnumDescriptor) {
         let mut values: Vec<_> = enumeration.values().collect();
-        if !self.sorts {
+        if !self.sort {
             values.sort_by_key(|value| value.path().last().copied());
         }
         self.block(&format!("enum {}", enumeration.name()), |this| {
             this.options(&enumeration.options());
             for value in values {
-                let options = in_brackets(&options::each(&value.options()));
+                let options = in_brackets(&options::format_all(&value.options()));
                 this.line(&format!("{} = {}{options};", value.name(), value.number()));
             }
             for range in enumeration.reserved_ranges() {
@@ -229,7 +230,7 @@ impl Printer {
     }
 
     fn options(&mut self, options: &DynamicMessage) {
-        for option in options::each(options) {
+        for option in options::format_all(options) {
             self.line(&format!("option {option};"));
         }
     }
@@ -250,8 +251,8 @@ impl Printer {
     }
 }
 
-/// A type as a field names it.
-pub(super) fn name_of(kind: &Kind) -> String {
+/// The type's name as written in a field declaration.
+pub(super) fn type_name(kind: &Kind) -> String {
     match kind {
         Kind::Message(message) => format!(".{}", message.full_name()),
         Kind::Enum(enumeration) => format!(".{}", enumeration.full_name()),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use prost_reflect::DescriptorPool;
 
-use super::canonical::{by_key, elements};
+use super::canonical::{elements, group_by_key};
 use super::syntax::{Element, Kind, Range, Setting, Value, integer};
 
 /// Moves `default` and `json_name` after the other options of a field, and drops weak imports.
@@ -15,12 +15,12 @@ pub(super) fn canonicalize(file: &mut Element) {
             .iter()
             .position(|name| !it.is_custom && it.name == *name)
     };
-    file.each(&mut |element| element.options.sort_by_key(position));
+    file.walk(&mut |element| element.options.sort_by_key(position));
 }
 
 /// For `format=ignore_extensions`: removes extensions, and custom options other than Confluent's.
 pub(super) fn remove_extensions(file: &mut Element) {
-    file.each(&mut |element| {
+    file.walk(&mut |element| {
         element
             .children
             .retain(|it| !matches!(it.kind, Kind::Extend | Kind::Extensions));
@@ -33,9 +33,10 @@ pub(super) fn is_foreign(option: &Setting) -> bool {
     option.is_custom && !option.name.trim_start_matches('.').starts_with("confluent.")
 }
 
-/// For a file printed from a descriptor. Maps stay maps, unlike in Confluent's registry: Go's client rejects declared entries.
+/// Adjusts a file that was printed from a descriptor. Unlike Confluent's registry, keeps the `map<K, V>` syntax,
+/// because the Go client rejects explicit entry messages.
 pub(super) fn from_descriptor(file: &mut Element) {
-    file.each(&mut |element| {
+    file.walk(&mut |element| {
         element.ranges.iter_mut().for_each(shorten);
         for option in &mut element.options {
             option.name = option.name.trim_start_matches('.').to_owned();
@@ -62,21 +63,21 @@ fn normalize_in(it: &mut Element, scope: &str, pool: &DescriptorPool) {
     let of = it
         .types
         .first()
-        .and_then(|name| pool.get_message_by_name(&compiled(name)));
+        .and_then(|name| pool.get_message_by_name(&pool_name(name)));
     if let Some(entry) = of.filter(|of| it.kind == Kind::Field && of.is_map_entry()) {
         let fields = [entry.map_entry_key_field(), entry.map_entry_value_field()];
-        it.types = fields.map(|field| super::print::name_of(&field.kind())).into();
+        it.types = fields.map(|field| super::print::type_name(&field.kind())).into();
         it.label.clear();
     }
-    it.options = merged(std::mem::take(&mut it.options), scope, pool);
+    it.options = merge_options(std::mem::take(&mut it.options), scope, pool);
     let mut extends = BTreeMap::<_, usize>::new();
     for mut child in std::mem::take(&mut it.children) {
-        let inner = within(scope, &child);
+        let inner = child_scope(scope, &child);
         normalize_in(&mut child, &inner, pool);
         match child.kind {
             Kind::Message
                 if pool
-                    .get_message_by_name(&compiled(&inner))
+                    .get_message_by_name(&pool_name(&inner))
                     .is_some_and(|it| it.is_map_entry()) => {}
             Kind::Reserved | Kind::Extensions if child.options.is_empty() => {
                 for mut range in std::mem::take(&mut child.ranges) {
@@ -111,7 +112,7 @@ fn normalize_in(it: &mut Element, scope: &str, pool: &DescriptorPool) {
 }
 
 /// Sorts options by name, and joins the parts of each known custom option into one value.
-fn merged(mut options: Vec<Setting>, scope: &str, pool: &DescriptorPool) -> Vec<Setting> {
+fn merge_options(mut options: Vec<Setting>, scope: &str, pool: &DescriptorPool) -> Vec<Setting> {
     for option in options.iter_mut().filter(|it| it.is_custom) {
         let Some(name) = resolve(&option.name, scope, |name| pool.get_extension_by_name(name).is_some()) else {
             continue;
@@ -123,7 +124,7 @@ fn merged(mut options: Vec<Setting>, scope: &str, pool: &DescriptorPool) -> Vec<
         }
     }
     options.sort_by(|one, other| one.name.cmp(&other.name));
-    let extension = |option: &Setting| pool.get_extension_by_name(&compiled(&option.name));
+    let extension = |option: &Setting| pool.get_extension_by_name(&pool_name(&option.name));
     options.dedup_by(|next, first| {
         let joins = next.name == first.name && extension(first).is_some_and(|it| !it.is_list());
         match (&mut first.value, &mut next.value) {
@@ -134,12 +135,12 @@ fn merged(mut options: Vec<Setting>, scope: &str, pool: &DescriptorPool) -> Vec<
     });
     for option in &mut options {
         let of = extension(option).map(|it| it.kind());
-        option.value = normal_value(&option.value, of.as_ref());
+        option.value = normalize_value(&option.value, of.as_ref());
     }
     options
 }
 
-fn normal_value(value: &Value, of: Option<&prost_reflect::Kind>) -> Value {
+fn normalize_value(value: &Value, kind: Option<&prost_reflect::Kind>) -> Value {
     match value {
         Value::Word(word) => {
             let is_fraction = word.contains(['.', 'e', 'E']) && !word.starts_with(char::is_alphabetic);
@@ -150,12 +151,12 @@ fn normal_value(value: &Value, of: Option<&prost_reflect::Kind>) -> Value {
             Value::Word(number.unwrap_or_else(|| word.clone()))
         }
         Value::Text(_) => value.clone(),
-        Value::List(elements) => Value::List(elements.iter().map(|it| normal_value(it, of)).collect()),
+        Value::List(elements) => Value::List(elements.iter().map(|it| normalize_value(it, kind)).collect()),
         Value::Map(entries) => {
-            let mut entries = by_key(entries);
+            let mut entries = group_by_key(entries);
             entries.sort_by_key(|(key, _)| *key);
             let each = entries.into_iter().filter_map(|(key, values)| {
-                let field = of.and_then(|of| of.as_message()?.get_field_by_name(key));
+                let field = kind.and_then(|kind| kind.as_message()?.get_field_by_name(key));
                 let is_single = field.as_ref().is_some_and(|it| !it.is_list() && !it.is_map());
                 let mut values: Vec<_> = values.into_iter().flat_map(elements).cloned().collect();
                 values.dedup_by(|next, first| match (first, next) {
@@ -170,7 +171,10 @@ fn normal_value(value: &Value, of: Option<&prost_reflect::Kind>) -> Value {
                 } else {
                     values.pop()?
                 };
-                Some((key.to_owned(), normal_value(&value, field.map(|it| it.kind()).as_ref())))
+                Some((
+                    key.to_owned(),
+                    normalize_value(&value, field.map(|it| it.kind()).as_ref()),
+                ))
             });
             Value::Map(each.collect())
         }
@@ -184,19 +188,19 @@ fn shorten(range: &mut Range) {
     }
 }
 
-/// The full name, with a leading dot, from the innermost scope that has it.
+/// Resolves `name` in the innermost scope that defines it. Returns the full name with a leading dot.
 fn resolve(name: &str, scope: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
     let scopes = std::iter::successors(Some(scope), |scope| Some(scope.rsplit_once('.')?.0));
     match name.starts_with('.') {
-        true => Some(name.to_owned()).filter(|name| exists(&compiled(name))),
+        true => Some(name.to_owned()).filter(|name| exists(&pool_name(name))),
         false => scopes
             .map(|scope| format!("{scope}.{name}"))
-            .find(|name| exists(&compiled(name))),
+            .find(|name| exists(&pool_name(name))),
     }
 }
 
-/// A full name as the compiled file has it.
-fn compiled(name: &str) -> String {
+/// Converts a full name to its form in the descriptor pool.
+fn pool_name(name: &str) -> String {
     name.trim_start_matches('.').replace('-', "_")
 }
 
@@ -206,7 +210,7 @@ fn package(file: &Element) -> String {
     package.map(|it| format!(".{}", it.name)).unwrap_or_default()
 }
 
-fn within(scope: &str, child: &Element) -> String {
+fn child_scope(scope: &str, child: &Element) -> String {
     match child.kind {
         Kind::Message | Kind::Group => format!("{scope}.{}", child.name),
         _ => scope.to_owned(),

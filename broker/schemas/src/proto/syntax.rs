@@ -67,7 +67,7 @@ pub(super) enum Value {
     Map(Vec<(String, Value)>),
 }
 
-/// `None` if the text is not understood. The compiler then reports why.
+/// Returns `None` on a syntax error, which the compiler then reports.
 pub(super) fn parse(text: &str) -> Option<Element> {
     let mut file = Element::default();
     Parser(text).body(&mut file, 0)?;
@@ -75,14 +75,14 @@ pub(super) fn parse(text: &str) -> Option<Element> {
 }
 
 impl Element {
-    /// Calls `visit` for this element and all within it, outermost first.
-    pub(super) fn each(&mut self, visit: &mut impl FnMut(&mut Element)) {
+    /// Calls `visit` on this element and its descendants, in pre-order.
+    pub(super) fn walk(&mut self, visit: &mut impl FnMut(&mut Element)) {
         visit(self);
-        self.children.iter_mut().for_each(|child| child.each(visit));
+        self.children.iter_mut().for_each(|child| child.walk(visit));
     }
 }
 
-/// The text that is left.
+/// Holds the remaining input.
 struct Parser<'p>(&'p str);
 
 impl<'p> Parser<'p> {
@@ -102,8 +102,8 @@ impl<'p> Parser<'p> {
         }
     }
 
-    fn element(&mut self, word: &'p str, within: Kind, depth: usize) -> Option<Element> {
-        let kind = match (within, word) {
+    fn element(&mut self, word: &'p str, parent: Kind, depth: usize) -> Option<Element> {
+        let kind = match (parent, word) {
             (Kind::File, "syntax") => Kind::Syntax,
             (Kind::File, "package") => Kind::Package,
             (Kind::File, "import") => Kind::Import,
@@ -119,59 +119,59 @@ impl<'p> Parser<'p> {
             (Kind::Enum, _) => Kind::Constant,
             _ => Kind::Field,
         };
-        let mut it = Element {
+        let mut element = Element {
             kind,
             ..Element::default()
         };
-        match it.kind {
+        match element.kind {
             Kind::Syntax | Kind::Import => {
                 self.eat("=");
-                it.label = self.word().unwrap_or_default().to_owned();
-                it.name = String::from_utf8(self.text()?).ok()?;
+                element.label = self.word().unwrap_or_default().to_owned();
+                element.name = String::from_utf8(self.text()?).ok()?;
             }
-            Kind::Reserved | Kind::Extensions => it.ranges = self.separated(Self::range)?,
-            Kind::Constant => it.name = word.to_owned(),
-            Kind::Field => self.field(word, &mut it)?,
-            Kind::Extend => it.types.push(self.word()?.to_owned()),
-            _ => it.name = self.word()?.to_owned(),
+            Kind::Reserved | Kind::Extensions => element.ranges = self.separated(Self::range)?,
+            Kind::Constant => element.name = word.to_owned(),
+            Kind::Field => self.field(word, &mut element)?,
+            Kind::Extend => element.types.push(self.word()?.to_owned()),
+            _ => element.name = self.word()?.to_owned(),
         }
-        if it.kind == Kind::Rpc {
+        if element.kind == Kind::Rpc {
             for (side, before) in ["", "returns"].into_iter().enumerate() {
                 (self.eat(before) && self.eat("(")).then_some(())?;
                 let (first, second) = (self.word()?, self.word());
                 (self.eat(")") && (second.is_none() || first == "stream")).then_some(())?;
-                it.streams[side] = second.is_some();
-                it.types.push(second.unwrap_or(first).to_owned());
+                element.streams[side] = second.is_some();
+                element.types.push(second.unwrap_or(first).to_owned());
             }
         }
-        if matches!(it.kind, Kind::Field | Kind::Group | Kind::Constant) {
+        if matches!(element.kind, Kind::Field | Kind::Group | Kind::Constant) {
             self.expect("=")?;
-            it.number = integer(self.word()?)?;
+            element.number = integer(self.word()?)?;
         }
-        if matches!(it.kind, Kind::Field | Kind::Constant | Kind::Extensions) && self.eat("[") {
-            it.options = self.separated(Self::setting)?;
+        if matches!(element.kind, Kind::Field | Kind::Constant | Kind::Extensions) && self.eat("[") {
+            element.options = self.separated(Self::setting)?;
             self.expect("]")?;
         }
-        match it.kind >= Kind::Oneof && it.kind != Kind::Extensions && self.eat("{") {
-            true => self.body(&mut it, depth + 1)?,
+        match element.kind >= Kind::Oneof && element.kind != Kind::Extensions && self.eat("{") {
+            true => self.body(&mut element, depth + 1)?,
             false => self.expect(";")?,
         }
-        Some(it)
+        Some(element)
     }
 
-    fn field(&mut self, mut word: &'p str, it: &mut Element) -> Option<()> {
+    fn field(&mut self, mut word: &'p str, element: &mut Element) -> Option<()> {
         if ["optional", "repeated", "required"].contains(&word) {
-            it.label = std::mem::replace(&mut word, self.word()?).to_owned();
+            element.label = std::mem::replace(&mut word, self.word()?).to_owned();
         }
         if word == "map" && self.eat("<") {
-            it.types = self.separated(|this| this.word().map(str::to_owned))?;
-            (it.types.len() == 2 && self.eat(">")).then_some(())?;
+            element.types = self.separated(|this| this.word().map(str::to_owned))?;
+            (element.types.len() == 2 && self.eat(">")).then_some(())?;
         } else if word == "group" {
-            it.kind = Kind::Group;
+            element.kind = Kind::Group;
         } else {
-            it.types.push(word.to_owned());
+            element.types.push(word.to_owned());
         }
-        it.name = self.word()?.to_owned();
+        element.name = self.word()?.to_owned();
         Some(())
     }
 
@@ -241,7 +241,7 @@ impl<'p> Parser<'p> {
         Some(all)
     }
 
-    /// A string, joined with those that follow it.
+    /// Parses a string, concatenating adjacent literals.
     fn text(&mut self) -> Option<Vec<u8>> {
         let mut bytes = None;
         while let Some(quote) = ["\"", "'"].into_iter().find(|quote| self.eat(quote)) {
@@ -262,7 +262,7 @@ impl<'p> Parser<'p> {
 
     fn escape(&mut self, bytes: &mut Vec<u8>) -> Option<()> {
         let first = self.0.chars().next().filter(char::is_ascii)?;
-        let (skipped, radix, most) = match first {
+        let (skipped, radix, max) = match first {
             '0'..='7' => (0, 8, 3),
             'x' | 'X' => (1, 16, 2),
             'u' => (1, 16, 4),
@@ -279,9 +279,9 @@ impl<'p> Parser<'p> {
         };
         let rest = &self.0[skipped..];
         let digits;
-        (digits, self.0) = rest.split_at(rest.chars().take(most).take_while(|it| it.is_digit(radix)).count());
+        (digits, self.0) = rest.split_at(rest.chars().take(max).take_while(|it| it.is_digit(radix)).count());
         match u32::from_str_radix(digits, radix).ok()? {
-            code if most > 3 => bytes.extend(char::from_u32(code)?.encode_utf8(&mut [0; 4]).bytes()),
+            code if max > 3 => bytes.extend(char::from_u32(code)?.encode_utf8(&mut [0; 4]).bytes()),
             code => bytes.push(code.try_into().ok()?),
         }
         Some(())
@@ -289,7 +289,7 @@ impl<'p> Parser<'p> {
 
     /// A name or a number. Debezium puts topic prefixes, which may have hyphens, into package names.
     fn word(&mut self) -> Option<&'p str> {
-        self.skip();
+        self.skip_trivia();
         let end = self
             .0
             .find(|it: char| !it.is_ascii_alphanumeric() && !"_.-+".contains(it));
@@ -303,11 +303,11 @@ impl<'p> Parser<'p> {
     }
 
     fn eat(&mut self, token: &str) -> bool {
-        self.skip();
+        self.skip_trivia();
         self.0.strip_prefix(token).map(|rest| self.0 = rest).is_some()
     }
 
-    fn skip(&mut self) {
+    fn skip_trivia(&mut self) {
         loop {
             self.0 = self.0.trim_start();
             self.0 = match self.0.as_bytes() {

@@ -2,10 +2,10 @@ use proptest::prelude::*;
 use prost_reflect::DynamicMessage;
 
 use super::Proto;
-use crate::schema::Likeness::Same;
+use crate::schema::MatchLevel::Same;
 use crate::{Format, Schema, Source, ValidationError, WorkBudget};
 
-const WIDE: &str = r#"
+const PROTO3_FILE: &str = r#"
     syntax = "proto3";
     package shop;
     import "google/protobuf/timestamp.proto";
@@ -30,7 +30,7 @@ const WIDE: &str = r#"
     enum State { option allow_alias = true; NEW = 0; DONE = 2; OVER = 2; LOST = -1; }
     service Shop { rpc Buy(stream Order) returns (Order); }"#;
 
-const OLD: &str = r#"
+const PROTO2_FILE: &str = r#"
     message Old {
       required string name = 1 [default = "a\"\n"];
       optional bytes raw = 2 [default = "\000\377"];
@@ -43,17 +43,17 @@ fn proto(text: &str) -> Schema {
     Schema::parse(Format::Protobuf, text, &[]).unwrap()
 }
 
-fn shown(schema: &Schema, payload: &[u8]) -> Result<String, ValidationError> {
+fn decode_json(schema: &Schema, payload: &[u8]) -> Result<String, ValidationError> {
     schema.to_json(payload, &mut WorkBudget::for_bytes(payload.len()))
 }
 
 #[test]
-fn a_descriptor_comes_back_as_the_same_file() {
-    for text in [WIDE, OLD] {
+fn file_round_trips_through_descriptor() {
+    for text in [PROTO3_FILE, PROTO2_FILE] {
         let schema = proto(text);
         let again = proto(&schema.formatted("serialized").unwrap().unwrap());
         assert!(
-            schema.fingerprints().are(Same, &again.fingerprints(), false),
+            schema.fingerprints().matches(Same, &again.fingerprints(), false),
             "{again:?}"
         );
         let [one, other] = [text, again.text()].map(|text| {
@@ -69,7 +69,7 @@ fn a_descriptor_comes_back_as_the_same_file() {
     }
     let [one, other] =
         ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| message(fields).fingerprints());
-    assert!(one.are(Same, &other, true) && !one.are(Same, &other, false));
+    assert!(one.matches(Same, &other, true) && !one.matches(Same, &other, false));
 }
 
 fn message(fields: &str) -> Schema {
@@ -99,7 +99,7 @@ fn unsafe_label_changes_that_pass_get_a_warning() {
 }
 
 #[test]
-fn what_a_reader_can_read() {
+fn detects_incompatible_field_changes() {
     for (reader, writer, why_not) in [
         ("int32 a = 1; string b = 2;", "int32 a = 1;", ""),
         ("", "int32 a = 1;", ""),
@@ -178,7 +178,7 @@ fn what_a_reader_can_read() {
 }
 
 #[test]
-fn imports_are_references_and_are_compared_too() {
+fn compatibility_check_covers_imported_references() {
     let text = "import \"a/inner.proto\"; message M { optional Inner inner = 1; }";
     let with = |inner| {
         Schema::parse(
@@ -201,22 +201,22 @@ fn imports_are_references_and_are_compared_too() {
 }
 
 #[test]
-fn messages_are_shown_and_what_is_none_says_where() {
-    let (wide, old) = (proto(WIDE), proto(OLD));
+fn decodes_messages_and_reports_error_paths() {
+    let (wide, old) = (proto(PROTO3_FILE), proto(PROTO2_FILE));
     let order =
         b"\0\x08\x07\x12\x06\x08\x01\x12\x02\x08\x03\x1a\x02\x01\x02\x18\x03\x22\x01c\x28\x02\x3a\x02\x08\x3c\x42\x00";
     let json =
         r#"{"id":7,"lines":{"1":{"count":-2}},"marks":[1,2,3],"state":"DONE","at":"1970-01-01T00:01:00Z","name":""}"#;
-    assert_eq!(shown(&wide, order).unwrap().replace("OVER", "DONE"), json);
-    // Note is the third with the map's entry, and the second without.
+    assert_eq!(decode_json(&wide, order).unwrap().replace("OVER", "DONE"), json);
+    // `Note` has index 2 if the map entry type counts, and index 1 otherwise.
     for places in [b"\x04\x00\x04", b"\x04\x00\x02"] {
         assert_eq!(
-            shown(&wide, &[&places[..], b"\x0a\x01x"].concat()).as_deref(),
+            decode_json(&wide, &[&places[..], b"\x0a\x01x"].concat()).as_deref(),
             Ok(r#"{"text":"x"}"#)
         );
     }
     assert_eq!(
-        shown(&old, b"\0\x0a\0\x1b\x1c").as_deref(),
+        decode_json(&old, b"\0\x0a\0\x1b\x1c").as_deref(),
         Ok(r#"{"name":"","part":[{}]}"#)
     );
     for (schema, payload, why) in [
@@ -230,15 +230,15 @@ fn messages_are_shown_and_what_is_none_says_where() {
         (&wide, b"\x02\x02", "the schema has no message with the indexes [1]"),
         (&old, b"\0", "at name: required, but missing"),
     ] {
-        assert_eq!(shown(schema, payload).unwrap_err().to_string(), why);
+        assert_eq!(decode_json(schema, payload).unwrap_err().to_string(), why);
     }
 }
 
 #[test]
-fn hostile_schemas_and_values_end_soon() {
-    let wide = proto(WIDE);
+fn deeply_nested_input_hits_depth_limits() {
+    let wide = proto(PROTO3_FILE);
     assert_eq!(
-        shown(&wide, &[&[0][..], &[0x7b; 100_000]].concat()),
+        decode_json(&wide, &[&[0][..], &[0x7b; 100_000]].concat()),
         Err(ValidationError::TooDeep)
     );
     let mut nested = Vec::new();
@@ -247,7 +247,10 @@ fn hostile_schemas_and_values_end_soon() {
         prost_reflect::prost::encoding::encode_varint(nested.len() as u64, &mut outer);
         nested = [outer, nested].concat();
     }
-    assert_eq!(shown(&wide, &[vec![0], nested].concat()), Err(ValidationError::TooDeep));
+    assert_eq!(
+        decode_json(&wide, &[vec![0], nested].concat()),
+        Err(ValidationError::TooDeep)
+    );
     for text in [
         format!("option (a) = {};", "{a:".repeat(100_000)),
         format!("option (a){} = 1;", ".a".repeat(100_000)),
@@ -268,17 +271,17 @@ fn hostile_schemas_and_values_end_soon() {
 }
 
 #[test]
-fn bytes_are_judged_as_by_another_library() {
+fn validation_agrees_with_prost_reflect() {
     let (ours, theirs) = (
-        proto(WIDE),
-        Proto::parse(WIDE, &[]).unwrap().0.0.messages().next().unwrap(),
+        proto(PROTO3_FILE),
+        Proto::parse(PROTO3_FILE, &[]).unwrap().0.0.messages().next().unwrap(),
     );
     let bytes = prop::sample::select(vec![
         0, 1, 2, 0x08, 0x12, 0x18, 0x1a, 0x22, 0x28, 0x3a, 0x4a, 0x50, 0x53, 0x54, 0xff,
     ]);
     proptest!(|(payload in prop::collection::vec(bytes, 0..8))| {
         for payload in (0..=payload.len()).map(|len| &payload[..len]) {
-            let json = shown(&ours, &[&[0], payload].concat());
+            let json = decode_json(&ours, &[&[0], payload].concat());
             prop_assert_eq!(json.is_ok(), DynamicMessage::decode(theirs.clone(), payload).is_ok(), "{:?}", payload);
             prop_assert!(json.iter().all(|json| serde_json::from_str::<serde_json::Value>(json).is_ok()));
         }
@@ -286,8 +289,8 @@ fn bytes_are_judged_as_by_another_library() {
 }
 
 #[test]
-fn rows_are_written_whole_or_refused() {
-    let (wide, old) = (proto(WIDE), proto(OLD));
+fn encodes_rows_losslessly_or_rejects_them() {
+    let (wide, old) = (proto(PROTO3_FILE), proto(PROTO2_FILE));
     let free = proto(
         r#"syntax = "proto3"; import "google/protobuf/struct.proto"; message A { google.protobuf.Struct s = 1; }"#,
     );

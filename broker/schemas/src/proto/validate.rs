@@ -7,34 +7,34 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::Proto;
 use super::item::{self, Item};
-use crate::validation_error::{MAX_DEPTH, Result, deeper, mismatch};
+use crate::validation_error::{MAX_DEPTH, Result, descend, mismatch};
 use crate::wire::{unzigzag, utf8, varint};
 use crate::{ValidationError, WorkBudget};
 
-/// What it costs to find a field.
+/// Budget cost of looking up a field.
 const FIELD_STEPS: u64 = 4;
 
 impl Proto {
     pub(crate) fn check(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<()> {
-        self.checked(payload, budget).map(drop)
+        self.validate_payload(payload, budget).map(drop)
     }
 
-    /// The message that a payload names, and its bytes, which fit it.
-    pub(super) fn checked<'b>(
+    /// Validates a payload, and returns its message type and the bytes after the index path.
+    pub(super) fn validate_payload<'b>(
         &self,
         mut payload: &'b [u8],
         budget: &mut WorkBudget,
     ) -> Result<(MessageDescriptor, &'b [u8])> {
-        let places = places(&mut payload)?;
+        let indexes = read_index_path(&mut payload)?;
         let mut outcome = Err(mismatch(format!(
-            "the schema has no message with the indexes {places:?}"
+            "the schema has no message with the indexes {indexes:?}"
         )));
-        // Serializers differ in whether the entries of maps count among the messages within another.
+        // Serializers disagree on whether map entry types count when indexing nested messages.
         for counts_entries in [true, false] {
-            if let Some(named) = self.message_at(&places, counts_entries, budget)? {
-                outcome = message(&named, payload, budget, 0).map(|()| (named, payload));
+            if let Some(named) = self.message_at(&indexes, counts_entries, budget)? {
+                outcome = check_message(&named, payload, budget, 0).map(|()| (named, payload));
             }
-            if places.len() == 1 || !matches!(outcome, Err(ValidationError::Wrong { .. })) {
+            if indexes.len() == 1 || !matches!(outcome, Err(ValidationError::Wrong { .. })) {
                 break;
             }
         }
@@ -43,26 +43,26 @@ impl Proto {
 
     fn message_at(
         &self,
-        places: &[usize],
+        indexes: &[usize],
         counts_entries: bool,
         budget: &mut WorkBudget,
     ) -> Result<Option<MessageDescriptor>> {
-        budget.spend(places[0].min(self.0.messages().len()) as u64)?;
-        let mut found = self.0.messages().nth(places[0]);
-        for place in &places[1..] {
+        budget.spend(indexes[0].min(self.0.messages().len()) as u64)?;
+        let mut found = self.0.messages().nth(indexes[0]);
+        for index in &indexes[1..] {
             let Some(outer) = found else { break };
             budget.spend(outer.child_messages().len() as u64)?;
             found = outer
                 .child_messages()
                 .filter(|it| counts_entries || !it.is_map_entry())
-                .nth(*place);
+                .nth(*index);
         }
         Ok(found.filter(|message| !message.is_map_entry()))
     }
 }
 
-/// Takes the place of a message in its file, and in each message around it. None at all stands for the first.
-fn places(payload: &mut &[u8]) -> Result<Vec<usize>> {
+/// Reads the message index path at the start of a payload. An empty path means the first message.
+fn read_index_path(payload: &mut &[u8]) -> Result<Vec<usize>> {
     let wrong = || mismatch("the payload does not begin with valid message indexes");
     let mut number = || {
         varint(payload)
@@ -77,38 +77,38 @@ fn places(payload: &mut &[u8]) -> Result<Vec<usize>> {
     }
 }
 
-fn message(of: &MessageDescriptor, mut bytes: &[u8], budget: &mut WorkBudget, depth: usize) -> Result<()> {
-    let (depth, is_old) = (deeper(depth)?, of.parent_file().syntax() == Syntax::Proto2);
+fn check_message(desc: &MessageDescriptor, mut bytes: &[u8], budget: &mut WorkBudget, depth: usize) -> Result<()> {
+    let (depth, is_proto2) = (descend(depth)?, desc.parent_file().syntax() == Syntax::Proto2);
     let mut present = BTreeSet::new();
     while !bytes.is_empty() {
         let (number, item) = item::next(&mut bytes, depth)?;
-        // A group was read to its end to find that.
+        // Charge for scanning the group to find its end.
         let walked = if item.wire == WireType::StartGroup {
             item.bytes.len()
         } else {
             0
         };
         budget.spend(FIELD_STEPS + walked as u64)?;
-        let Some(field) = of.get_field(number) else { continue };
-        value(&field, item, !is_old, budget, depth).map_err(|it| it.inside(field.name()))?;
+        let Some(field) = desc.get_field(number) else { continue };
+        check_value(&field, item, !is_proto2, budget, depth).map_err(|it| it.in_field(field.name()))?;
         if field.is_required() {
             present.insert(number);
         }
     }
-    if !is_old {
+    if !is_proto2 {
         return Ok(());
     }
-    budget.spend(of.fields().len() as u64)?;
-    match of
+    budget.spend(desc.fields().len() as u64)?;
+    match desc
         .fields()
         .find(|field| field.is_required() && !present.contains(&field.number()))
     {
-        Some(field) => Err(mismatch("required, but missing").inside(field.name())),
+        Some(field) => Err(mismatch("required, but missing").in_field(field.name())),
         None => Ok(()),
     }
 }
 
-fn value(
+fn check_value(
     field: &FieldDescriptor,
     item: Item<'_>,
     wants_utf8: bool,
@@ -132,17 +132,17 @@ fn value(
     match &kind {
         _ if item.wire != wire => Err(mismatch(format!(
             "wrong wire type for {}",
-            super::print::name_of(&kind)
+            super::print::type_name(&kind)
         ))),
-        Kind::Message(inner) => message(inner, item.bytes, budget, depth),
+        Kind::Message(inner) => check_message(inner, item.bytes, budget, depth),
         Kind::String if wants_utf8 => budget
-            .spend_on(item.bytes.len())
+            .spend_bytes(item.bytes.len())
             .and_then(|()| utf8(item.bytes).map(drop)),
         _ => Ok(()),
     }
 }
 
-/// Whether an item is many numbers of a list. Any such list may come so.
+/// Whether `item` is a packed list. Any repeated numeric field may arrive packed.
 pub(super) fn is_packed(field: &FieldDescriptor, item: Item<'_>) -> bool {
     item.wire == WireType::LengthDelimited && field.is_list() && field.kind().wire_type() != WireType::LengthDelimited
 }

@@ -1,10 +1,11 @@
-//! The files besides `google/protobuf` that serializers import without registering them: only names, numbers and types.
+//! Files outside `google/protobuf` that serializers import without registering them, reduced to names, numbers and
+//! types.
 
 use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-/// The files in `google/protobuf`, which the compiler has.
+/// The files in `google/protobuf`, which are built into the compiler.
 const BUILT_IN: [&str; 11] = [
     "any",
     "api",
@@ -19,7 +20,7 @@ const BUILT_IN: [&str; 11] = [
     "wrappers",
 ];
 
-/// Each file's path, without its ending, and what it has. Its package is its folder.
+/// Each file's path without the extension, and its contents. The package name is derived from the directory.
 const FILES: [(&str, &str); 21] = [
     (
         "confluent/meta",
@@ -96,7 +97,7 @@ const FILES: [(&str, &str); 21] = [
     ),
 ];
 
-/// The text of the file that is imported so, if it is known.
+/// Returns the source of the well-known file with this import path.
 pub(super) fn file(import: &str) -> Option<String> {
     let path = import.strip_suffix(".proto")?;
     let (_, body) = FILES.iter().find(|(known, _)| *known == path)?;
@@ -105,18 +106,18 @@ pub(super) fn file(import: &str) -> Option<String> {
 }
 
 pub(super) fn exists(import: &str) -> bool {
-    ALL.get_file_by_name(import).is_some()
+    POOL.get_file_by_name(import).is_some()
 }
 
 /// The file that defines the type or option with this full name.
-pub(super) fn defining(name: &str) -> Option<FileDescriptor> {
-    let message = ALL.get_message_by_name(name).map(|it| it.parent_file());
-    let enumeration = || ALL.get_enum_by_name(name).map(|it| it.parent_file());
-    let option = || ALL.get_extension_by_name(name).map(|it| it.parent_file());
+pub(super) fn defining_file(name: &str) -> Option<FileDescriptor> {
+    let message = POOL.get_message_by_name(name).map(|it| it.parent_file());
+    let enumeration = || POOL.get_enum_by_name(name).map(|it| it.parent_file());
+    let option = || POOL.get_extension_by_name(name).map(|it| it.parent_file());
     message.or_else(enumeration).or_else(option)
 }
 
-static ALL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let built_in = BUILT_IN.map(|name| format!("import \"google/protobuf/{name}.proto\";"));
     let imports = FILES.map(|(path, _)| format!("import \"{path}.proto\";"));
     let file = super::compile::text(&(built_in.concat() + &imports.concat()), &[]);

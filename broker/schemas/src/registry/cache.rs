@@ -11,7 +11,7 @@ use crate::schema::Fingerprints;
 use crate::validation_error::clipped;
 use crate::{Invalid, Schema, Source};
 
-/// Schemas that one refers to, also by way of others; how long such a way is; and their bytes together.
+/// Limits on a schema's transitive references: count, depth and total size.
 const MAX_REFERENCES: usize = 256;
 const MAX_REFERENCE_DEPTH: usize = 32;
 const MAX_REFERENCED_BYTES: usize = 8 << 20;
@@ -20,45 +20,44 @@ const MAX_REFERENCED_BYTES: usize = 8 << 20;
 #[derive(Debug, Default)]
 pub struct SchemaCache(Mutex<Entries>);
 
-/// The contents of the cache.
 #[derive(Debug, Default)]
 struct Entries {
-    by_id: HashMap<i32, Item>,
+    by_id: HashMap<i32, CacheEntry>,
     bytes: usize,
-    uses: u64,
+    access_count: u64,
 }
 
 #[derive(Debug)]
-struct Item {
-    /// A topic that is made anew gives its ids anew.
-    of: Arc<StoredSchema>,
+struct CacheEntry {
+    /// Identifies the cached schema, because ids are reused if the topic is recreated.
+    stored: Arc<StoredSchema>,
     schema: Arc<Schema>,
     bytes: usize,
     last_use: u64,
 }
 
 impl SchemaCache {
-    /// A version's schema, if that takes no time.
-    pub(super) fn at_hand(&self, version: &Version) -> Option<Arc<Schema>> {
+    /// Returns the version's schema only if it is cached.
+    pub(super) fn cached(&self, version: &Version) -> Option<Arc<Schema>> {
         let entries = &mut *self.0.lock();
         let item = entries
             .by_id
             .get_mut(&version.id)
-            .filter(|item| Arc::ptr_eq(&item.of, &version.stored))?;
-        entries.uses += 1;
-        item.last_use = entries.uses;
+            .filter(|item| Arc::ptr_eq(&item.stored, &version.stored))?;
+        entries.access_count += 1;
+        item.last_use = entries.access_count;
         Some(item.schema.clone())
     }
 
-    pub(super) fn of(&self, state: &State, version: &Version) -> Result<Arc<Schema>, Invalid> {
-        if let Some(schema) = self.at_hand(version) {
+    pub(super) fn get_or_parse(&self, state: &State, version: &Version) -> Result<Arc<Schema>, Invalid> {
+        if let Some(schema) = self.cached(version) {
             return Ok(schema);
         }
         let (schema, bytes) = parse(state, &version.stored.definition)?;
         version.stored.fingerprints.get_or_init(|| schema.fingerprints());
         let (schema, entries) = (Arc::new(schema), &mut *self.0.lock());
         if entries.bytes + bytes > storage::memory::Budget::SchemaCache.bytes() {
-            // The older half goes at once, so that this is seldom.
+            // Evict the least recently used half at once, so that eviction is rare.
             let mut uses: Vec<_> = entries.by_id.values().map(|item| item.last_use).collect();
             uses.sort_unstable();
             entries
@@ -66,31 +65,35 @@ impl SchemaCache {
                 .retain(|_, item| item.last_use > uses[(uses.len() - 1) / 2]);
             entries.bytes = entries.by_id.values().map(|item| item.bytes).sum();
         }
-        entries.uses += 1;
-        let item = Item {
-            of: version.stored.clone(),
+        entries.access_count += 1;
+        let item = CacheEntry {
+            stored: version.stored.clone(),
             schema: schema.clone(),
             bytes,
-            last_use: entries.uses,
+            last_use: entries.access_count,
         };
         entries.bytes += bytes;
         entries.bytes -= entries.by_id.insert(version.id, item).map_or(0, |before| before.bytes);
         Ok(schema)
     }
 
-    /// `None` where it does not parse here.
+    /// Returns `None` if the schema does not parse.
     pub(super) fn fingerprints(&self, state: &State, version: &Version) -> Option<Fingerprints> {
         let known = version.stored.fingerprints.get().copied();
-        known.or_else(|| self.of(state, version).ok().map(|schema| schema.fingerprints()))
+        known.or_else(|| {
+            self.get_or_parse(state, version)
+                .ok()
+                .map(|schema| schema.fingerprints())
+        })
     }
 }
 
-/// A schema, and what it takes in memory.
+/// Returns the parsed schema and its estimated memory size.
 pub(super) fn parse(state: &State, definition: &Definition) -> Result<(Schema, usize), Invalid> {
     let mut gathered = References::default();
     gathered.add(state, definition, 0)?;
     let schema = Schema::parse(definition.schema_type, &definition.schema, &gathered.sources)?;
-    let bytes = schema.weight(gathered.bytes + definition.schema.len());
+    let bytes = schema.memory_size(gathered.bytes + definition.schema.len());
     Ok((schema, bytes))
 }
 
@@ -98,13 +101,13 @@ pub(super) fn parse(state: &State, definition: &Definition) -> Result<(Schema, u
 #[derive(Default)]
 struct References<'s> {
     sources: Vec<Source<'s>>,
-    /// Of each the longest way of references that begins there.
+    /// For each reference, the length of the longest reference chain that starts there.
     heights: BTreeMap<&'s Reference, usize>,
     bytes: usize,
 }
 
 impl<'s> References<'s> {
-    /// Adds what a schema refers to, and answers its height.
+    /// Adds a schema's transitive references, and returns the length of its longest reference chain.
     fn add(&mut self, state: &'s State, definition: &'s Definition, depth: usize) -> Result<usize, Invalid> {
         let mut height = 0;
         for reference in &definition.references {

@@ -1,11 +1,12 @@
-//! Compatibility levels: which earlier versions a new one has to read, or to be read by.
+//! Compatibility levels, which determine the earlier versions that a new schema is checked against, and in which
+//! direction.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::register::Submission;
 use super::state::Version;
-use super::{Code, Context, Outcome, Result, told};
+use super::{Code, Context, Outcome, Result, respond};
 use crate::Schema;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
@@ -31,16 +32,16 @@ pub(super) struct WithWarnings<T> {
 }
 
 impl Level {
-    fn reads_earlier(self) -> bool {
+    fn is_backward(self) -> bool {
         !matches!(self, Level::None | Level::Forward | Level::ForwardTransitive)
     }
 
-    fn is_read_by_earlier(self) -> bool {
+    fn is_forward(self) -> bool {
         !matches!(self, Level::None | Level::Backward | Level::BackwardTransitive)
     }
 
-    /// So many of the latest versions count.
-    fn reach(self) -> usize {
+    /// How many of the latest versions are checked.
+    fn versions_to_check(self) -> usize {
         match self {
             Level::None => 0,
             Level::Backward | Level::Forward | Level::Full => 1,
@@ -50,7 +51,7 @@ impl Level {
 }
 
 impl Context<'_> {
-    /// Returns the warnings about a schema that is compatible.
+    /// Rejects an incompatible schema. Otherwise returns any warnings.
     pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<Vec<String>> {
         match self.compare(subject, schema, self.state.versions(subject, false).rev()) {
             Ok(warnings) => Ok(warnings),
@@ -61,36 +62,36 @@ impl Context<'_> {
         }
     }
 
-    /// Whether it could be registered.
-    pub(super) fn test(&self, subject: &str) -> Outcome {
-        self.verdict(subject, self.state.versions(subject, false).rev())
+    /// Tests the submitted schema's compatibility with the subject, without registering it.
+    pub(super) fn test_compatibility(&self, subject: &str) -> Outcome {
+        self.test_versions(subject, self.state.versions(subject, false).rev())
     }
 
-    /// Whether it could be if there were this version alone.
+    /// Tests the submitted schema's compatibility with one version.
     pub(super) fn test_against(&self, subject: &str, number: Option<i32>) -> Outcome {
         match (self.find(subject, number, false), number) {
             (Err(_), Some(number)) => Err(Code::NoVersion.because(format!("Version {number} not found."))),
-            (found, _) => self.verdict(subject, found.into_iter()),
+            (found, _) => self.test_versions(subject, found.into_iter()),
         }
     }
 
-    fn verdict<'v>(&self, subject: &str, earlier: impl Iterator<Item = (i32, &'v Version)>) -> Outcome {
-        let submitted = Submission::of(self, subject)?;
+    fn test_versions<'v>(&self, subject: &str, earlier: impl Iterator<Item = (i32, &'v Version)>) -> Outcome {
+        let submitted = Submission::from_request(self, subject)?;
         if let Err(flaw) = submitted.check_flaws(self, subject) {
             // Registering an existing version again succeeds.
             submitted.find(self, self.state.versions(subject, false)).ok_or(flaw)?;
         }
         let outcome = self.compare(subject, &submitted.schema, earlier);
         let mut answer = json!({"is_compatible": outcome.is_ok()});
-        // Clients take any message for an incompatibility, so warnings have their own field.
-        if self.request.says("verbose") {
+        // Clients treat any message as an incompatibility, so warnings have their own field.
+        if self.request.flag("verbose") {
             answer["messages"] = json!(outcome.clone().err().unwrap_or_default());
         }
         let warnings = outcome.unwrap_or_default();
-        told(WithWarnings { answer, warnings })
+        respond(WithWarnings { answer, warnings })
     }
 
-    /// The conflicts with the first of these versions that has any; without conflicts, the first warnings.
+    /// Returns the conflicts with the first incompatible version as `Err`, or else the first warnings found.
     fn compare<'v>(
         &self,
         subject: &str,
@@ -102,16 +103,16 @@ impl Context<'_> {
             .and_then(|it| Level::deserialize(it).ok());
         let level = level.unwrap_or_default();
         let mut warnings = Vec::new();
-        for (number, version) in earlier.take(level.reach()) {
-            let old = self.parsed.of(self.state, version);
+        for (number, version) in earlier.take(level.versions_to_check()) {
+            let old = self.cache.get_or_parse(self.state, version);
             let old = old.map_err(|invalid| vec![format!("version {number} cannot be parsed: {invalid}")])?;
             let check = |verb: &str, find: fn(&Schema, &Schema) -> Vec<String>| {
                 let mut reasons = Vec::new();
-                if level.reads_earlier() {
+                if level.is_backward() {
                     let each = find(new, &old).into_iter();
                     reasons.extend(each.map(|reason| format!("the new schema {verb} version {number}: {reason}")));
                 }
-                if level.is_read_by_earlier() {
+                if level.is_forward() {
                     let each = find(&old, new).into_iter();
                     reasons.extend(each.map(|reason| format!("version {number} {verb} the new schema: {reason}")));
                 }

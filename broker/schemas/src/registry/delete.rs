@@ -1,16 +1,16 @@
-//! Deleting: softly, after which a schema is still read by its id, and then permanently.
+//! Soft and permanent deletion. A soft-deleted schema can still be fetched by id.
 
 use serde_json::json;
 
-use super::record::{Key, Kind, LAST_ID, Record};
+use super::record::{Key, Kind, LAST_ID_SUBJECT, Record};
 use super::state::Version;
-use super::{Code, Context, Outcome, Result, changed};
+use super::{Code, Context, Outcome, Result, with_change};
 
 impl Context<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Outcome {
         let (last, _) = self.find(subject, None, true)?;
-        self.writable(Some(subject))?;
-        let is_permanent = self.request.says("permanent");
+        self.check_writable(Some(subject))?;
+        let is_permanent = self.request.flag("permanent");
         let numbers: Vec<_> = self
             .state
             .versions(subject, is_permanent)
@@ -18,8 +18,8 @@ impl Context<'_> {
             .collect();
         let key = Key::new(Kind::DeleteSubject, Some(subject), None);
         let mut records = match (is_permanent, self.state.versions(subject, false).next().is_some()) {
-            (false, true) => vec![key.with(json!({"subject": subject, "version": last}))],
-            (true, false) => [self.removals(subject, &numbers), self.state.removal(&key)].concat(),
+            (false, true) => vec![key.with_value(json!({"subject": subject, "version": last}))],
+            (true, false) => [self.deletion_records(subject, &numbers), self.state.tombstones(&key)].concat(),
             (false, false) => {
                 let reason = format!("Subject '{subject}' is already soft-deleted: use permanent=true to remove it");
                 return Err(Code::SubjectIsDeleted.because(reason));
@@ -32,19 +32,19 @@ impl Context<'_> {
         self.check_unreferenced(subject, None, is_permanent)?;
         for kind in [Kind::Config, Kind::Mode] {
             if self.state.settings(kind, Some(subject)).is_some() {
-                records.extend(self.state.removal(&Key::new(kind, Some(subject), None)));
+                records.extend(self.state.tombstones(&Key::new(kind, Some(subject), None)));
             }
         }
-        changed("DeleteSubject", Some(subject), records, numbers)
+        with_change("DeleteSubject", Some(subject), records, numbers)
     }
 
     pub(super) fn delete_version(&self, subject: &str, number: Option<i32>) -> Outcome {
-        let is_permanent = self.request.says("permanent");
+        let is_permanent = self.request.flag("permanent");
         let (number, version) = self.find(subject, number, is_permanent || number.is_some())?;
-        self.writable(Some(subject))?;
+        self.check_writable(Some(subject))?;
         let records = match (is_permanent, version.is_deleted) {
-            (false, false) => vec![version.told(subject, number).record(true)],
-            (true, true) => self.removals(subject, &[number]),
+            (false, false) => vec![version.describe(subject, number).record(true)],
+            (true, true) => self.deletion_records(subject, &[number]),
             (false, true) => {
                 let reason =
                     format!("Version {number} of '{subject}' is already soft-deleted: use permanent=true to remove it");
@@ -57,25 +57,27 @@ impl Context<'_> {
             }
         };
         self.check_unreferenced(subject, Some(number), is_permanent)?;
-        changed("DeleteSchemaVersion", Some(subject), records, number)
+        with_change("DeleteSchemaVersion", Some(subject), records, number)
     }
 
-    /// The highest id is written down first: the records that are removed may be the last that have it.
-    fn removals(&self, subject: &str, numbers: &[i32]) -> Vec<Record> {
-        let last_id = Key::new(Kind::Noop, Some(LAST_ID), None).with(json!({"id": self.state.last_id}));
+    /// Records the highest id before the tombstones, because the deleted versions may be the last records that contain
+    /// it.
+    fn deletion_records(&self, subject: &str, numbers: &[i32]) -> Vec<Record> {
+        let last_id = Key::new(Kind::Noop, Some(LAST_ID_SUBJECT), None).with_value(json!({"id": self.state.last_id}));
         let keys = numbers
             .iter()
             .map(|number| Key::new(Kind::Schema, Some(subject), Some(*number)));
         std::iter::once(last_id)
-            .chain(keys.flat_map(|key| self.state.removal(&key)))
+            .chain(keys.flat_map(|key| self.state.tombstones(&key)))
             .collect()
     }
 
-    /// What is deleted softly is still read by its id, and needs what it refers to. No number: all versions go.
+    /// Fails if another schema references the version, or any version if `number` is `None`. Soft-deleted schemas can
+    /// still be fetched by id, so their references block a permanent deletion.
     fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<()> {
         let referring = self
             .state
-            .referring(subject, |to| number.is_none_or(|number| number == to));
+            .referrers(subject, |to| number.is_none_or(|number| number == to));
         let stays = |(of, _, it): &(&str, i32, &Version)| {
             (number.is_some() || *of != subject) && (is_permanent || !it.is_deleted)
         };

@@ -39,14 +39,14 @@ pub enum Code {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
-    /// For programs.
+    /// The machine-readable error code.
     pub code: Code,
-    /// For people.
+    /// The human-readable description.
     pub message: String,
 }
 
 impl Code {
-    /// A refusal with this code.
+    /// Creates an error with this code.
     pub fn because(self, message: impl Into<String>) -> ApiError {
         let message = message.into();
         ApiError { code: self, message }
@@ -54,7 +54,7 @@ impl Code {
 }
 
 impl ApiError {
-    /// The status of HTTP.
+    /// The HTTP status code.
     pub fn status(&self) -> u16 {
         match self.code as u16 {
             long @ 1000.. => long / 100,
@@ -62,7 +62,7 @@ impl ApiError {
         }
     }
 
-    /// The body of the answer.
+    /// The JSON response body.
     pub fn body(&self) -> String {
         json!({"error_code": self.code as u16, "message": self.message}).to_string()
     }

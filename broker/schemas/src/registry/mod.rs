@@ -1,7 +1,8 @@
-//! A registry with Confluent's REST API, as decisions: from a [`Request`] and the [`State`] to an answer and the records that make it true.
+//! Confluent's Schema Registry REST API as a pure function: from a [`Request`] and the [`State`] to a response and the
+//! records to append.
 //!
-//! Invariant: the state is nothing but its topic's records in their order, and the same whichever of them compaction has removed.
-//! A decision holds if its records are appended, as one batch, right behind those of the state that it was made on.
+//! Invariant: the state depends only on the topic's records in order, and compaction does not change it. A decision is
+//! valid only if its records are appended as one batch, directly after the last record of the state it was based on.
 
 mod cache;
 mod compatibility;
@@ -24,48 +25,48 @@ pub use route::{decide, decide_before_upgrade};
 pub use state::State;
 pub use values::{ValueError, Values};
 
-// Released names.
+// Aliases that keep the released API compatible.
 pub use self::{ApiError as Refusal, Permissions as Rights, SchemaCache as Parsed, ValueError as Unfit};
 
-/// What somebody wants to do with a subject, or with the registry as a whole.
+/// The permission that a request needs on a subject or on the whole registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// To see its schemas and settings.
+    /// Read schemas and settings.
     Read,
-    /// To give it a version.
+    /// Register a new version.
     Register,
-    /// To delete it, or a version.
+    /// Delete a subject or a version.
     Delete,
-    /// To set its compatibility level or its mode.
+    /// Set the compatibility level or the mode.
     Configure,
 }
 
 /// The caller's permissions.
 pub trait Permissions {
-    /// Whether he is shown a subject in a list.
+    /// Whether `subject` is visible to the caller in listings.
     fn sees(&self, subject: &str) -> bool;
 
-    /// An error says why he may not. No subject: the registry as a whole.
+    /// Returns an error if the caller lacks the permission. A `subject` of `None` means the whole registry.
     fn demand(&self, need: Need, subject: Option<&str>) -> Result<(), ApiError>;
 }
 
-/// What comes of a request.
+/// The result of evaluating a request.
 #[derive(Debug)]
 pub struct Decision {
-    /// The body of the answer.
+    /// The response body.
     pub answer: String,
-    /// What has to be in the topic before that is told.
+    /// Records that must be in the topic before the response is sent.
     pub change: Option<Change>,
 }
 
-/// Records, and what they do.
+/// Records to append, with a description for the audit log.
 #[derive(Debug)]
 pub struct Change {
-    /// One word for the audit log.
+    /// The operation's name in the audit log.
     pub what: &'static str,
-    /// The subject, unless it is about the registry as a whole.
+    /// `None` if the change applies to the whole registry.
     pub subject: Option<String>,
-    /// One batch.
+    /// Must be appended as one batch.
     pub records: Vec<Record>,
 }
 
@@ -73,28 +74,33 @@ pub struct Change {
 struct Context<'c> {
     request: &'c Request,
     state: &'c State,
-    parsed: &'c SchemaCache,
+    cache: &'c SchemaCache,
     permissions: &'c dyn Permissions,
-    /// Why schemas that release 0.1 cannot parse must not be stored yet.
+    /// If set, schemas that release 0.1 cannot parse are rejected with this reason.
     not_upgraded: Option<&'c str>,
 }
 
 type Result<T, E = ApiError> = std::result::Result<T, E>;
 type Outcome = Result<Decision>;
 
-/// An answer that changes nothing.
-fn told(answer: impl serde::Serialize) -> Outcome {
+/// Builds a response that appends no records.
+fn respond(answer: impl serde::Serialize) -> Outcome {
     let answer = serde_json::to_string(&answer).expect("answers have texts as their keys");
     Ok(Decision { answer, change: None })
 }
 
-/// One that does.
-fn changed(what: &'static str, subject: Option<&str>, records: Vec<Record>, answer: impl serde::Serialize) -> Outcome {
+/// Builds a response that requires appending `records` first.
+fn with_change(
+    what: &'static str,
+    subject: Option<&str>,
+    records: Vec<Record>,
+    answer: impl serde::Serialize,
+) -> Outcome {
     let subject = subject.map(str::to_owned);
     let change = Some(Change { what, subject, records }).filter(|change| !change.records.is_empty());
     Ok(Decision {
         change,
-        ..told(answer)?
+        ..respond(answer)?
     })
 }
 

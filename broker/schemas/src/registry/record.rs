@@ -1,27 +1,26 @@
-//! The records of the topic. Keys and values are JSON, as Confluent's registry has them:
+//! The records of the schemas topic. Keys and values are JSON, in the format of Confluent's registry:
 //!
 //! | key | value |
 //! |---|---|
 //! | `{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}` | `{"subject":"s","version":1,"id":7,"schema":"…","deleted":false}` |
-//! | `{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}` | `{"subject":"s","version":3}`: those up to there are deleted softly |
-//! | `{"keytype":"CONFIG","subject":"s","magic":0}` | `{"compatibilityLevel":"FULL"}`; the subject `null` is the registry |
+//! | `{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}` | `{"subject":"s","version":3}`: soft-deletes versions up to 3 |
+//! | `{"keytype":"CONFIG","subject":"s","magic":0}` | `{"compatibilityLevel":"FULL"}`; a `null` subject means global |
 //! | `{"keytype":"MODE","subject":"s","magic":0}` | `{"mode":"IMPORT"}` |
-//! | `{"keytype":"NOOP","subject":"weir.last.id","magic":0}` | `{"id":7}`: Weir's own, so that an id outlives its last version |
+//! | `{"keytype":"NOOP","subject":"weir.last.id","magic":0}` | `{"id":7}`: specific to Weir; prevents reuse of deleted ids |
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use crate::Format;
 
-/// The subject in the key of the highest id.
-pub(super) const LAST_ID: &str = "weir.last.id";
+/// The pseudo-subject of the record that stores the highest assigned id.
+pub(super) const LAST_ID_SUBJECT: &str = "weir.last.id";
 
-/// A record of the topic.
+/// A record of the schemas topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its key.
     pub key: String,
-    /// Its value; none removes what the key names.
+    /// `None` is a tombstone.
     pub value: Option<String>,
 }
 
@@ -60,7 +59,7 @@ impl Key {
         serde_json::to_string(self).expect("a key is JSON")
     }
 
-    pub(super) fn with(&self, value: impl Serialize) -> Record {
+    pub(super) fn with_value(&self, value: impl Serialize) -> Record {
         Record {
             key: self.text(),
             value: Some(serde_json::to_string(&value).expect("a value is JSON")),
@@ -68,7 +67,7 @@ impl Key {
     }
 }
 
-/// A schema as it is sent, kept and told.
+/// A schema as it appears in requests, records and responses.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Definition {
@@ -76,7 +75,7 @@ pub(super) struct Definition {
     pub(super) schema_type: Format,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub(super) references: Vec<Reference>,
-    /// What clients go by. The registry only keeps these two.
+    /// Only clients interpret `metadata` and `rule_set`. The registry just stores them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) metadata: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,8 +85,8 @@ pub(super) struct Definition {
 }
 
 impl Definition {
-    /// Bytes of all but the schema itself.
-    pub(super) fn bytes_beside(&self) -> usize {
+    /// Serialized size of the references, metadata and rules.
+    pub(super) fn extra_bytes(&self) -> usize {
         serde_json::to_vec(&(&self.references, &self.metadata, &self.rule_set)).map_or(0, |text| text.len())
     }
 }
@@ -99,9 +98,9 @@ pub(super) struct Reference {
     pub(super) version: i32,
 }
 
-/// A version of a subject: the value of its record, and without `deleted` what clients are told of it.
+/// A subject version, serialized both as a record value and as an API response.
 #[derive(Debug, Serialize)]
-pub(super) struct Registered<'r> {
+pub(super) struct SubjectVersion<'r> {
     pub(super) subject: &'r str,
     pub(super) version: i32,
     pub(super) id: i32,
@@ -111,10 +110,10 @@ pub(super) struct Registered<'r> {
     pub(super) deleted: Option<bool>,
 }
 
-impl Registered<'_> {
+impl SubjectVersion<'_> {
     pub(super) fn record(self, deleted: bool) -> Record {
         let deleted = Some(deleted);
-        Key::new(Kind::Schema, Some(self.subject), Some(self.version)).with(Registered { deleted, ..self })
+        Key::new(Kind::Schema, Some(self.subject), Some(self.version)).with_value(SubjectVersion { deleted, ..self })
     }
 }
 

@@ -1,25 +1,25 @@
-//! Registering: which version and id a schema gets, or has.
+//! Schema registration: finds or assigns a schema's version and id.
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::cache::parse;
 use super::compatibility::WithWarnings;
-use super::record::{Definition, Reference, Registered};
+use super::record::{Definition, Reference, SubjectVersion};
 use super::settings::Mode;
 use super::state::Version;
-use super::{ApiError, Code, Context, Need, Outcome, Result, changed, request};
-use crate::schema::Likeness;
+use super::{ApiError, Code, Context, Need, Outcome, Result, request, with_change};
+use crate::schema::MatchLevel;
 use crate::{Format, MAX_SCHEMA_BYTES, Schema};
 
-/// Versions of one subject, and of all; and the bytes of their records.
+/// Limits on versions per subject, versions in total, and their total size.
 const MAX_VERSIONS: usize = 10_000;
-const MAX_ALL_VERSIONS: usize = 200_000;
-const MAX_ALL_BYTES: usize = 512 << 20;
-/// Bytes of what is kept beside a schema: references, metadata and rules.
-const MAX_BESIDE_BYTES: usize = 256 << 10;
+const MAX_TOTAL_VERSIONS: usize = 200_000;
+const MAX_TOTAL_BYTES: usize = 512 << 20;
+/// Maximum size of a schema's references, metadata and rules.
+const MAX_EXTRA_BYTES: usize = 256 << 10;
 
-/// The version of a reference that is to be its subject's latest.
+/// In a reference, stands for the subject's latest version.
 const LATEST: i32 = -1;
 
 /// The schema in a request body.
@@ -40,15 +40,15 @@ struct Body {
 }
 
 impl Submission {
-    pub(super) fn of(context: &Context<'_>, subject: &str) -> Result<Self> {
+    pub(super) fn from_request(context: &Context<'_>, subject: &str) -> Result<Self> {
         let Body {
             id,
             version,
             mut definition,
         } = context.request.body(Code::InvalidSchema)?;
-        if definition.schema.len() > MAX_SCHEMA_BYTES || definition.bytes_beside() > MAX_BESIDE_BYTES {
+        if definition.schema.len() > MAX_SCHEMA_BYTES || definition.extra_bytes() > MAX_EXTRA_BYTES {
             return Err(Code::SchemaTooLarge.because(format!(
-                "A schema is limited to {MAX_SCHEMA_BYTES} bytes, and its references, metadata and rules to {MAX_BESIDE_BYTES}"
+                "A schema is limited to {MAX_SCHEMA_BYTES} bytes, and its references, metadata and rules to {MAX_EXTRA_BYTES}"
             )));
         }
         for reference in &mut definition.references {
@@ -67,24 +67,29 @@ impl Submission {
             definition,
             id: id.filter(|id| *id > 0),
             version: version.filter(|version| *version > 0),
-            normalizes: context.request.says("normalize")
+            normalizes: context.request.flag("normalize")
                 || context.config(subject, "normalize").is_some_and(|it| *it == true),
         })
     }
 
-    /// The latest of these versions that has this schema. Stored versions may be equivalent to each other, so one that is spelled
-    /// the same comes first: each keeps its id.
+    /// Finds the latest of `versions` that has this schema. Stored versions may be equivalent to each other, so an
+    /// exact match is preferred and each keeps its id.
     pub(super) fn find<'v>(
         &self,
         context: &Context<'_>,
         versions: impl Iterator<Item = (i32, &'v Version)>,
     ) -> Option<(i32, &'v Version)> {
         let versions: Vec<_> = versions.collect();
-        let latest = |likeness| versions.iter().copied().rfind(|(_, it)| self.is(likeness, context, it));
-        latest(Likeness::Same).or_else(|| latest(Likeness::Equivalent))
+        let latest = |level| {
+            versions
+                .iter()
+                .copied()
+                .rfind(|(_, it)| self.matches(level, context, it))
+        };
+        latest(MatchLevel::Same).or_else(|| latest(MatchLevel::Equivalent))
     }
 
-    /// Refuses what parses, but must not become a new version.
+    /// Rejects a schema that parses but is not valid as a new version.
     pub(super) fn check_flaws(&self, context: &Context<'_>, subject: &str) -> Result<()> {
         let Some(flaws) = self.schema.flaws() else {
             return Ok(());
@@ -96,7 +101,8 @@ impl Submission {
         flaw.map_or(Ok(()), |flaw| Err(ApiError::invalid(flaw)))
     }
 
-    /// What a new id stores: the canonical text, unless that is too large, does not parse, or moves a nested Protobuf message.
+    /// The definition to store under a new id: the canonical text, unless it is too large, does not parse, or changes
+    /// the index of a nested Protobuf message.
     fn to_store(&self, context: &Context<'_>) -> Definition {
         let mut canonical = self.definition.clone();
         self.schema.canonical(self.normalizes).clone_into(&mut canonical.schema);
@@ -105,7 +111,7 @@ impl Submission {
             canonical.references.dedup();
         }
         let is_faithful = |(schema, _): (Schema, _)| {
-            (self.normalizes || schema.has_indexes_of(&self.schema))
+            (self.normalizes || schema.has_same_indexes(&self.schema))
                 && (self.schema.is_repaired() || !schema.is_repaired() || context.not_upgraded.is_none())
         };
         match canonical == self.definition
@@ -116,51 +122,51 @@ impl Submission {
         }
     }
 
-    /// Whether a version has this schema. Metadata and rules count where the request has some.
-    fn is(&self, likeness: Likeness, context: &Context<'_>, version: &Version) -> bool {
+    /// Whether `version` has this schema. Metadata and rules are compared only if the request includes them.
+    fn matches(&self, level: MatchLevel, context: &Context<'_>, version: &Version) -> bool {
         let (own, other) = (&self.definition, &version.stored.definition);
         let references = |of: &'_ Definition| {
             let mut references = of.references.clone();
-            if self.normalizes || likeness == Likeness::Equivalent {
+            if self.normalizes || level == MatchLevel::Equivalent {
                 references.sort();
                 references.dedup();
             }
             references
         };
-        let is_alike = |fingerprints| self.schema.fingerprints().are(likeness, &fingerprints, self.normalizes);
+        let is_alike = |fingerprints| {
+            self.schema
+                .fingerprints()
+                .matches(level, &fingerprints, self.normalizes)
+        };
         // Avro serializers send the types of references inline.
         let is_resolved =
-            likeness == Likeness::Equivalent && own.schema_type == Format::Avro && own.references.is_empty();
+            level == MatchLevel::Equivalent && own.schema_type == Format::Avro && own.references.is_empty();
         own.schema_type == other.schema_type
             && (own.metadata.is_none() || own.metadata == other.metadata)
             && (own.rule_set.is_none() || own.rule_set == other.rule_set)
             && (is_resolved || references(own) == references(other))
-            && (own.schema == other.schema
-                || context
-                    .parsed
-                    .fingerprints(context.state, version)
-                    .is_some_and(is_alike))
+            && (own.schema == other.schema || context.cache.fingerprints(context.state, version).is_some_and(is_alike))
     }
 }
 
 impl Context<'_> {
     pub(super) fn register(&self, subject: &str) -> Outcome {
-        let mut submitted = Submission::of(self, subject)?;
-        let is_meant =
+        let mut submitted = Submission::from_request(self, subject)?;
+        let is_requested =
             |number, id| submitted.id.is_none_or(|it| it == id) && submitted.version.is_none_or(|it| it == number);
-        let meant = self
+        let candidates = self
             .state
             .versions(subject, false)
-            .filter(|(number, it)| is_meant(*number, it.id));
-        if let Some((number, version)) = submitted.find(self, meant) {
-            return self.registered(subject, number, version);
+            .filter(|(number, it)| is_requested(*number, it.id));
+        if let Some((number, version)) = submitted.find(self, candidates) {
+            return self.version_response(subject, number, version);
         }
-        let imports = self.writable(Some(subject))? == Mode::Import;
+        let imports = self.check_writable(Some(subject))? == Mode::Import;
         if let Some(reason) = self.not_upgraded.filter(|_| submitted.schema.is_repaired()) {
             let problem = "protoc would refuse it, for example for a missing import; to store it anyway";
             return Err(ApiError::invalid(format!("{problem}, {reason}")));
         }
-        self.check_room(subject)?;
+        self.check_limits(subject)?;
         self.check_references(&submitted.definition.references, imports)?;
         let last = self.state.versions(subject, true).next_back();
         let next = last.map_or(0, |(number, _)| number).checked_add(1);
@@ -168,7 +174,7 @@ impl Context<'_> {
         let version = submitted.version.map_or(next.clone(), Ok)?;
         let mut warnings = Vec::new();
         let (id, definition) = match (imports, submitted.id) {
-            (true, Some(id)) => (id, self.imported(subject, version, id, &submitted)?),
+            (true, Some(id)) => (id, self.check_import(subject, version, id, &submitted)?),
             (true, None) => {
                 return Err(Code::NotPermitted.because(format!("Subject '{subject}' is in IMPORT mode: specify an id")));
             }
@@ -180,7 +186,7 @@ impl Context<'_> {
                     own.metadata = own.metadata.take().or_else(|| before.metadata.clone());
                     own.rule_set = own.rule_set.take().or_else(|| before.rule_set.clone());
                 }
-                self.id_of(subject, &submitted)?
+                self.assign_id(subject, &submitted)?
             }
             (false, _) => {
                 let reason =
@@ -188,7 +194,7 @@ impl Context<'_> {
                 return Err(Code::NotPermitted.because(reason));
             }
         };
-        let registered = |definition| Registered {
+        let registered = |definition| SubjectVersion {
             subject,
             version,
             id,
@@ -196,11 +202,11 @@ impl Context<'_> {
             deleted: None,
         };
         let records = vec![registered(&definition).record(false)];
-        let answered = self.in_format(&definition, || {
+        let formatted = self.in_format(&definition, || {
             parse(self.state, &definition).map(|(schema, _)| schema.into())
         })?;
-        let answer = registered(&answered);
-        changed(
+        let answer = registered(&formatted);
+        with_change(
             "RegisterSchema",
             Some(subject),
             records,
@@ -208,8 +214,8 @@ impl Context<'_> {
         )
     }
 
-    /// The id that the schema has already, with its text there; or a new one.
-    fn id_of(&self, subject: &str, submitted: &Submission) -> Result<(i32, Definition)> {
+    /// Returns the schema's existing id and stored definition, or assigns a new id.
+    fn assign_id(&self, subject: &str, submitted: &Submission) -> Result<(i32, Definition)> {
         let canonical = submitted.to_store(self);
         let anywhere = |definition: &Definition| {
             let mut all = self.state.all().map(|(.., it)| it);
@@ -227,14 +233,16 @@ impl Context<'_> {
         Ok((id, canonical))
     }
 
-    /// What is kept of a schema that comes with its id, unless that or its version is another's.
-    fn imported(&self, subject: &str, number: i32, id: i32, submitted: &Submission) -> Result<Definition> {
-        // An id that is below the last may be one of another's, whose records would be read by this schema.
+    /// Returns the definition to store for an imported schema. Fails if the id or version belongs to a different
+    /// schema.
+    fn check_import(&self, subject: &str, number: i32, id: i32, submitted: &Submission) -> Result<Definition> {
+        // Requires the global permission: an old id may have belonged to another subject, whose records would then be
+        // decoded with this schema.
         self.permissions.demand(Need::Configure, None)?;
         if self.state.version(subject, number).is_some_and(|it| it.id != id) {
             return Err(Code::NotPermitted.because(format!("Version {number} of '{subject}' has a different id")));
         }
-        match self.state.uses(id).next() {
+        match self.state.versions_with_id(id).next() {
             None => Ok(submitted.to_store(self)),
             Some((_, number, known)) if submitted.find(self, [(number, known)].into_iter()).is_some() => {
                 Ok(known.stored.definition.clone())
@@ -258,17 +266,17 @@ impl Context<'_> {
         }
     }
 
-    fn check_room(&self, subject: &str) -> Result<()> {
+    fn check_limits(&self, subject: &str) -> Result<()> {
         let sizes = self.state.all().map(|(subject, _, it)| subject.len() + it.stored.bytes);
         let (count, bytes) = sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
-        match count < MAX_ALL_VERSIONS
-            && bytes < MAX_ALL_BYTES
+        match count < MAX_TOTAL_VERSIONS
+            && bytes < MAX_TOTAL_BYTES
             && self.state.versions(subject, true).count() < MAX_VERSIONS
         {
             true => Ok(()),
             false => Err(Code::NotPermitted.because(format!(
-                "A subject is limited to {MAX_VERSIONS} versions, and the registry to {MAX_ALL_VERSIONS} versions and \
-                 {MAX_ALL_BYTES} bytes: permanently delete some"
+                "A subject is limited to {MAX_VERSIONS} versions, and the registry to {MAX_TOTAL_VERSIONS} versions and \
+                 {MAX_TOTAL_BYTES} bytes: permanently delete some"
             ))),
         }
     }

@@ -1,17 +1,16 @@
-//! A request of HTTP, taken apart.
+//! Parsing of HTTP requests.
 
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
-use super::state::IN_CONTEXT;
+use super::state::CONTEXT_PREFIX;
 use super::{ApiError, Code, Result};
 use crate::MAX_SCHEMA_BYTES;
 
-/// Bytes of a request's body: a schema's quotes and lines are escaped there.
+/// Larger than the schema limit, because quotes and newlines are escaped in a request body.
 pub const MAX_BODY_BYTES: usize = 2 * MAX_SCHEMA_BYTES;
-/// Bytes of a subject's name.
 const MAX_SUBJECT_BYTES: usize = 1_000;
-/// What the registry's paths begin with. Serializers ask for `associations`, and go on where there are none.
+/// First path segments of the registry's API. Serializers request `associations`, and continue if there are none.
 pub const ROOTS: [&str; 7] = [
     "subjects",
     "schemas",
@@ -21,18 +20,18 @@ pub const ROOTS: [&str; 7] = [
     "contexts",
     "associations",
 ];
-/// The only context, as it may stand before a subject.
+/// Optional subject prefix for the default context, which is the only one supported.
 const DEFAULT_CONTEXT: &str = ":.:";
 const ANY_CONTEXT: &str = ":*:";
 
-/// Whether a path is the registry's.
+/// Whether `path` belongs to the registry's API.
 pub fn is_path(path: &str) -> bool {
     path.split('/')
         .find(|segment| !segment.is_empty())
         .is_some_and(|first| ROOTS.contains(&first))
 }
 
-/// What a client asks.
+/// A parsed HTTP request.
 #[derive(Debug)]
 pub struct Request {
     pub(super) method: String,
@@ -42,7 +41,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// `target`: the path with its query, as they were sent.
+    /// `target` is the undecoded path and query string.
     pub fn new(method: &str, target: &str, body: Vec<u8>) -> Result<Self> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let pair = |pair: &str| {
@@ -69,11 +68,11 @@ impl Request {
             .map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn says(&self, flag: &str) -> bool {
+    pub(super) fn flag(&self, flag: &str) -> bool {
         self.values(flag).any(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// What the subjects begin with that are asked for.
+    /// The `subjectPrefix` parameter, without its context.
     pub(super) fn prefix(&self) -> &str {
         let prefix = self.values("subjectPrefix").next().unwrap_or_default();
         let within = prefix
@@ -82,25 +81,29 @@ impl Request {
         within.unwrap_or(prefix)
     }
 
-    /// The part of a list that `offset` and `limit` ask for.
+    /// Applies the `offset` and `limit` parameters to a list.
     pub(super) fn page<T>(&self, list: impl IntoIterator<Item = T>) -> Vec<T> {
         let number = |name| self.values(name).next().and_then(|value| value.parse().ok());
-        let behind = list.into_iter().skip(number("offset").unwrap_or(0));
-        behind.take(number("limit").unwrap_or(usize::MAX)).collect()
+        let rest = list.into_iter().skip(number("offset").unwrap_or(0));
+        rest.take(number("limit").unwrap_or(usize::MAX)).collect()
     }
 
-    pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T> {
+    pub(super) fn body<T: DeserializeOwned>(&self, invalid_code: Code) -> Result<T> {
         serde_json::from_slice(&self.body).map_err(|error| {
-            let code = if error.is_data() { unfitting } else { Code::BadRequest };
+            let code = if error.is_data() {
+                invalid_code
+            } else {
+                Code::BadRequest
+            };
             code.because(format!("Cannot parse the request body: {error}"))
         })
     }
 }
 
-/// The subject that a path names so.
+/// Parses a path segment as a subject name.
 pub(super) fn subject(segment: &str) -> Result<&str> {
     let name = segment.strip_prefix(DEFAULT_CONTEXT).unwrap_or(segment);
-    if name.starts_with(IN_CONTEXT) || name.starts_with(ANY_CONTEXT) {
+    if name.starts_with(CONTEXT_PREFIX) || name.starts_with(ANY_CONTEXT) {
         return Err(Code::InvalidSubject.because("Contexts are not supported: use a subject name without one"));
     }
     match name.is_empty() || name.len() > MAX_SUBJECT_BYTES || name.contains(char::is_control) {
@@ -111,7 +114,7 @@ pub(super) fn subject(segment: &str) -> Result<&str> {
     }
 }
 
-/// The version that a path names so; `None` is the latest.
+/// Parses a path segment as a version number. `None` means the latest.
 pub(super) fn version(segment: &str) -> Result<Option<i32>> {
     match segment.trim().parse() {
         Ok(number @ 1..) => Ok(Some(number)),

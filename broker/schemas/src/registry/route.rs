@@ -1,38 +1,39 @@
-//! The API's paths, and what each needs.
+//! Routes API paths to handlers, and checks the permission that each requires.
 
 use super::record::Kind;
 use super::request::{subject, version};
-use super::{ApiError, Code, Context, Decision, Need, Permissions, Request, SchemaCache, State, told};
+use super::{ApiError, Code, Context, Decision, Need, Permissions, Request, SchemaCache, State, respond};
 use crate::Format;
 
-/// Decides on a request. It may have to parse schemas, which takes its time.
+/// Evaluates a request. Can be slow, because it may parse schemas.
 pub fn decide(
     request: &Request,
     state: &State,
-    parsed: &SchemaCache,
+    cache: &SchemaCache,
     permissions: &dyn Permissions,
 ) -> Result<Decision, ApiError> {
     route(&Context {
         request,
         state,
-        parsed,
+        cache,
         permissions,
         not_upgraded: None,
     })
 }
 
-/// The same in a cluster that may have nodes of release 0.1. A new schema that they could not parse is refused with `reason`.
+/// Like [`decide`], for a cluster that may have nodes of release 0.1. Rejects a new schema with `reason` if they could
+/// not parse it.
 pub fn decide_before_upgrade(
     request: &Request,
     state: &State,
-    parsed: &SchemaCache,
+    cache: &SchemaCache,
     permissions: &dyn Permissions,
     reason: &str,
 ) -> Result<Decision, ApiError> {
     route(&Context {
         request,
         state,
-        parsed,
+        cache,
         permissions,
         not_upgraded: Some(reason),
     })
@@ -44,9 +45,9 @@ fn route(context: &Context<'_>) -> Result<Decision, ApiError> {
     let to = |need, name| subject(name).and_then(|name| permissions.demand(need, Some(name)).map(|()| name));
     let read = |name| to(Need::Read, name);
     match (request.method.as_str(), segments.as_slice()) {
-        ("GET", ["contexts"]) => told(["."]),
+        ("GET", ["contexts"]) => respond(["."]),
         ("GET", ["schemas"]) => context.schemas(),
-        ("GET", ["schemas", "types"]) => told([Format::Json, Format::Protobuf, Format::Avro]),
+        ("GET", ["schemas", "types"]) => respond([Format::Json, Format::Protobuf, Format::Avro]),
         ("GET", ["schemas", "ids", id, rest @ ..]) => context.by_id(id, rest),
         ("GET", ["subjects"]) => context.subjects(),
         ("POST", ["subjects", name]) => context.look_up(read(name)?),
@@ -60,7 +61,7 @@ fn route(context: &Context<'_>) -> Result<Decision, ApiError> {
         ("DELETE", ["subjects", name, "versions", number]) => {
             context.delete_version(to(Need::Delete, name)?, version(number)?)
         }
-        ("POST", ["compatibility", "subjects", name, "versions"]) => context.test(read(name)?),
+        ("POST", ["compatibility", "subjects", name, "versions"]) => context.test_compatibility(read(name)?),
         ("POST", ["compatibility", "subjects", name, "versions", number]) => {
             context.test_against(read(name)?, version(number)?)
         }

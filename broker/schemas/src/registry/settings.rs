@@ -1,4 +1,5 @@
-//! Config and mode, of the registry and of each subject. What a subject does not say, the registry says.
+//! Global and per-subject config and mode. A subject inherits the global value of any setting that it does not
+//! override.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -6,9 +7,9 @@ use serde_json::{Value, json};
 use super::compatibility::Level;
 use super::record::{Key, Kind};
 use super::state::Settings;
-use super::{ApiError, Code, Context, Outcome, Result, changed, told};
+use super::{ApiError, Code, Context, Outcome, Result, respond, with_change};
 
-/// Configs and modes together.
+/// Limit on the total number of configs and modes.
 const MAX_SETTINGS: usize = 200_000;
 const LEVELS: &str = "NONE, BACKWARD, FORWARD or FULL, the last three optionally with _TRANSITIVE";
 const MODES: &str = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
@@ -18,23 +19,23 @@ const MODES: &str = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
 pub(super) enum Mode {
     Readwrite,
     Readonly,
-    /// Of the registry: whatever a subject says.
+    /// If set globally, overrides the mode of every subject.
     ReadonlyOverride,
     Import,
 }
 
 impl Context<'_> {
-    /// What holds for a subject.
+    /// Returns a subject's config value, falling back to the global value.
     pub(super) fn config(&self, subject: &str, name: &str) -> Option<&Value> {
         [Some(subject), None]
             .into_iter()
-            .find_map(|of| self.said(Kind::Config, of, name))
+            .find_map(|of| self.stored_setting(Kind::Config, of, name))
     }
 
-    /// The mode, unless that lets nothing be changed.
-    pub(super) fn writable(&self, subject: Option<&str>) -> Result<Mode> {
-        // One that is not known here allows nothing.
-        let mode = |of| Some(Mode::deserialize(self.said(Kind::Mode, of, "mode")?).unwrap_or(Mode::Readonly));
+    /// Returns the effective mode, or an error if it is read-only.
+    pub(super) fn check_writable(&self, subject: Option<&str>) -> Result<Mode> {
+        // An unknown mode is treated as read-only.
+        let mode = |of| Some(Mode::deserialize(self.stored_setting(Kind::Mode, of, "mode")?).unwrap_or(Mode::Readonly));
         let overriding = mode(None).filter(|mode| *mode == Mode::ReadonlyOverride);
         match overriding.or(mode(subject)).or(mode(None)).unwrap_or(Mode::Readwrite) {
             Mode::Readonly | Mode::ReadonlyOverride => Err(Code::NotPermitted.because(match subject {
@@ -46,44 +47,49 @@ impl Context<'_> {
     }
 
     pub(super) fn settings(&self, kind: Kind, subject: Option<&str>) -> Outcome {
-        match self.request.says("defaultToGlobal") {
-            true => told(self.in_force(kind, subject)),
-            false => told(self.own(kind, subject)?),
+        match self.request.flag("defaultToGlobal") {
+            true => respond(self.effective(kind, subject)),
+            false => respond(self.subject_settings(kind, subject)?),
         }
     }
 
     pub(super) fn set_config(&self, subject: Option<&str>) -> Outcome {
-        let mut asked: Settings = self.request.body(Code::InvalidLevel)?;
-        asked.retain(|_, value| !value.is_null());
+        let mut requested: Settings = self.request.body(Code::InvalidLevel)?;
+        requested.retain(|_, value| !value.is_null());
         let mut config = self.state.settings(Kind::Config, subject).cloned().unwrap_or_default();
-        for (name, value) in &mut asked {
-            let kept_as = match name.as_str() {
+        for (name, value) in &mut requested {
+            let stored_name = match name.as_str() {
                 "compatibility" | "compatibilityLevel" => {
-                    *value = in_capitals(value);
+                    *value = uppercase(value);
                     Level::deserialize(&*value)
                         .map_err(|_| Code::InvalidLevel.because(format!("The compatibility level must be {LEVELS}")))?;
                     "compatibilityLevel"
                 }
                 "normalize" | "validateNewSchemas" if value.is_boolean() => name,
-                // What is switched off asks for nothing.
+                // An unsupported setting is accepted if it is disabled.
                 _ if *value == false || *value == "" => continue,
                 _ => {
                     return Err(Code::NotPermitted
                         .because("Only the compatibility, normalize and validateNewSchemas settings are supported"));
                 }
             };
-            config.insert(kept_as.to_owned(), value.clone());
+            config.insert(stored_name.to_owned(), value.clone());
         }
-        if asked.is_empty() {
+        if requested.is_empty() {
             return Err(Code::InvalidLevel.because(format!("Set compatibility to {LEVELS}")));
         }
-        self.writable(subject)?;
-        self.set("SetSchemaConfig", (Kind::Config, subject), config.into(), asked.into())
+        self.check_writable(subject)?;
+        self.set(
+            "SetSchemaConfig",
+            (Kind::Config, subject),
+            config.into(),
+            requested.into(),
+        )
     }
 
     pub(super) fn set_mode(&self, subject: Option<&str>) -> Outcome {
-        let asked: Settings = self.request.body(Code::InvalidMode)?;
-        let name = asked.get("mode").map(in_capitals).unwrap_or_default();
+        let requested: Settings = self.request.body(Code::InvalidMode)?;
+        let name = requested.get("mode").map(uppercase).unwrap_or_default();
         let mode =
             Mode::deserialize(&name).map_err(|_| Code::InvalidMode.because(format!("The mode must be {MODES}")))?;
         let has_schemas = || {
@@ -91,42 +97,46 @@ impl Context<'_> {
                 .all()
                 .any(|(of, _, it)| !it.is_deleted && subject.is_none_or(|subject| subject == of))
         };
-        if mode == Mode::Import && self.writable(subject) != Ok(mode) && !self.request.says("force") && has_schemas() {
+        if mode == Mode::Import
+            && self.check_writable(subject) != Ok(mode)
+            && !self.request.flag("force")
+            && has_schemas()
+        {
             return Err(Code::NotPermitted.because("Schemas already exist: use force=true to import alongside them"));
         }
-        let said = json!({"mode": name});
-        self.set("SetSchemaMode", (Kind::Mode, subject), said.clone(), said)
+        let value = json!({"mode": name});
+        self.set("SetSchemaMode", (Kind::Mode, subject), value.clone(), value)
     }
 
-    /// Answers those that were there.
+    /// Responds with the previous settings.
     pub(super) fn delete_settings(&self, kind: Kind, subject: Option<&str>) -> Outcome {
         let before = self
-            .own(kind, subject)
+            .subject_settings(kind, subject)
             .map_err(|_| ApiError::no_subject(subject.unwrap_or_default()))?;
         let what = match kind {
             Kind::Mode => "DeleteSchemaMode",
-            _ => self.writable(subject).map(|_| "DeleteSchemaConfig")?,
+            _ => self.check_writable(subject).map(|_| "DeleteSchemaConfig")?,
         };
         let records = self
             .state
             .settings(kind, subject)
-            .map(|_| self.state.removal(&Key::new(kind, subject, None)));
-        changed(what, subject, records.unwrap_or_default(), before)
+            .map(|_| self.state.tombstones(&Key::new(kind, subject, None)));
+        with_change(what, subject, records.unwrap_or_default(), before)
     }
 
-    fn set(&self, what: &'static str, (kind, subject): (Kind, Option<&str>), kept: Value, answer: Value) -> Outcome {
+    fn set(&self, op: &'static str, (kind, subject): (Kind, Option<&str>), value: Value, body: Value) -> Outcome {
         if self.state.settings_count() >= MAX_SETTINGS && self.state.settings(kind, subject).is_none() {
             return Err(Code::NotPermitted.because(format!(
                 "The limit of {MAX_SETTINGS} configs and modes is reached: delete some"
             )));
         }
-        changed(what, subject, vec![Key::new(kind, subject, None).with(kept)], answer)
+        with_change(op, subject, vec![Key::new(kind, subject, None).with_value(value)], body)
     }
 
-    /// What is in force, where a subject has settings of this kind.
-    fn own(&self, kind: Kind, subject: Option<&str>) -> Result<Settings> {
+    /// Returns the effective settings, or an error if the subject has no overrides of this kind.
+    fn subject_settings(&self, kind: Kind, subject: Option<&str>) -> Result<Settings> {
         match subject.filter(|_| self.state.settings(kind, subject).is_none()) {
-            None => Ok(self.in_force(kind, subject)),
+            None => Ok(self.effective(kind, subject)),
             Some(subject) if kind == Kind::Mode => {
                 Err(Code::NoMode.because(format!("Subject '{subject}' has no subject-level mode")))
             }
@@ -134,23 +144,25 @@ impl Context<'_> {
         }
     }
 
-    fn in_force(&self, kind: Kind, subject: Option<&str>) -> Settings {
+    fn effective(&self, kind: Kind, subject: Option<&str>) -> Settings {
         let (name, default) = if kind == Kind::Mode {
             ("mode", "READWRITE")
         } else {
             ("compatibilityLevel", "BACKWARD")
         };
-        let said = [None, subject]
+        let stored = [None, subject]
             .into_iter()
             .filter_map(|of| self.state.settings(kind, of))
             .flatten();
-        let said =
-            said.filter(|(name, value)| !value.is_null() && !["subject", "offset", "ts"].contains(&name.as_str()));
-        let said = said.map(|(name, value)| (name.clone(), value.clone()));
-        std::iter::once((name.to_owned(), default.into())).chain(said).collect()
+        let stored =
+            stored.filter(|(name, value)| !value.is_null() && !["subject", "offset", "ts"].contains(&name.as_str()));
+        let stored = stored.map(|(name, value)| (name.clone(), value.clone()));
+        std::iter::once((name.to_owned(), default.into()))
+            .chain(stored)
+            .collect()
     }
 
-    fn said(&self, kind: Kind, subject: Option<&str>, name: &str) -> Option<&Value> {
+    fn stored_setting(&self, kind: Kind, subject: Option<&str>, name: &str) -> Option<&Value> {
         self.state
             .settings(kind, subject)?
             .get(name)
@@ -158,6 +170,6 @@ impl Context<'_> {
     }
 }
 
-fn in_capitals(value: &Value) -> Value {
+fn uppercase(value: &Value) -> Value {
     value.as_str().map(str::to_ascii_uppercase).into()
 }

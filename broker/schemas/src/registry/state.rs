@@ -1,4 +1,4 @@
-//! What the records of the topic come to. A copy shares all texts with its original.
+//! The registry's state, built by replaying the schemas topic. Clones share all schema texts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -6,29 +6,30 @@ use std::sync::{Arc, OnceLock};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::record::{Definition, Key, Kind, LAST_ID, Record, Registered};
+use super::record::{Definition, Key, Kind, LAST_ID_SUBJECT, Record, SubjectVersion};
 use crate::schema::Fingerprints;
 
-/// So the names of subjects begin that lie in a context, where ids are counted apart. They are not served.
-pub(super) const IN_CONTEXT: &str = ":.";
+/// Prefix of subjects in a named context, which has its own id space. Such subjects are ignored.
+pub(super) const CONTEXT_PREFIX: &str = ":.";
 
 /// A subject's versions by their numbers.
 pub(super) type Versions = BTreeMap<i32, Version>;
-/// A subject's settings, or the registry's, as their record has them.
+/// Global or per-subject settings, as stored in their record.
 pub(super) type Settings = Map<String, Value>;
 
 /// Subjects, ids and settings.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct State {
     pub(super) subjects: BTreeMap<Arc<str>, Arc<Versions>>,
-    /// Each version by its id, with its subject and number.
-    uses: BTreeSet<(i32, Arc<str>, i32)>,
-    /// By their records' keys.
+    /// Index of all versions as (schema id, subject, version number).
+    id_index: BTreeSet<(i32, Arc<str>, i32)>,
+    /// Indexed by record key.
     settings: BTreeMap<Arc<str>, Arc<Settings>>,
-    /// The highest id that was ever given.
+    /// The highest id ever assigned.
     pub(super) last_id: i32,
-    /// Keys that another registry has spelled otherwise, behind our spelling: compaction takes them for other keys.
-    spellings: BTreeSet<(Arc<str>, Arc<str>)>,
+    /// Pairs of our key and an equivalent key that another registry serialized differently. Compaction treats them as
+    /// distinct keys.
+    key_variants: BTreeSet<(Arc<str>, Arc<str>)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -43,7 +44,7 @@ pub(super) struct Version {
 pub(super) struct StoredSchema {
     pub(super) definition: Definition,
     pub(super) bytes: usize,
-    /// Known once it was parsed.
+    /// Set when the schema is first parsed.
     pub(super) fingerprints: OnceLock<Fingerprints>,
 }
 
@@ -54,8 +55,8 @@ impl PartialEq for StoredSchema {
 }
 
 impl Version {
-    pub(super) fn told<'v>(&'v self, subject: &'v str, version: i32) -> Registered<'v> {
-        Registered {
+    pub(super) fn describe<'v>(&'v self, subject: &'v str, version: i32) -> SubjectVersion<'v> {
+        SubjectVersion {
             subject,
             version,
             id: self.id,
@@ -66,7 +67,7 @@ impl Version {
 }
 
 impl State {
-    /// Takes the topic's next record. One that is none of a registry says nothing.
+    /// Applies the topic's next record. Ignores records that are not in the registry's format.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
         let Ok(Key {
             keytype,
@@ -80,15 +81,18 @@ impl State {
         let Ok(value) = value.map(serde_json::from_slice::<Value>).transpose() else {
             return;
         };
-        if subject.as_ref().is_some_and(|subject| subject.starts_with(IN_CONTEXT)) {
+        if subject
+            .as_ref()
+            .is_some_and(|subject| subject.starts_with(CONTEXT_PREFIX))
+        {
             return;
         }
         let ours = Key::new(keytype, subject.as_deref(), version).text();
         if ours.as_bytes() != key && keytype != Kind::Noop {
             let spelling = (ours.as_str().into(), String::from_utf8_lossy(key).into());
             match value {
-                Some(_) => self.spellings.insert(spelling),
-                None => self.spellings.remove(&spelling),
+                Some(_) => self.key_variants.insert(spelling),
+                None => self.key_variants.remove(&spelling),
             };
         }
         let number = |name| i32::try_from(value.as_ref()?.get(name)?.as_i64()?).ok();
@@ -112,12 +116,12 @@ impl State {
                 Some(Value::Object(settings)) => _ = self.settings.insert(ours.into(), Arc::new(settings)),
                 _ => _ = self.settings.remove(ours.as_str()),
             },
-            (Kind::Noop, Some(LAST_ID), _) => self.last_id = self.last_id.max(number("id").unwrap_or(0)),
+            (Kind::Noop, Some(LAST_ID_SUBJECT), _) => self.last_id = self.last_id.max(number("id").unwrap_or(0)),
             _ => {}
         }
     }
 
-    /// Whether these records would change nothing: they were appended, or the like of them.
+    /// Whether applying `records` would change nothing, because they or equivalent records are already applied.
     pub fn has(&self, records: &[Record]) -> bool {
         let mut after = self.clone();
         for Record { key, value } in records {
@@ -131,11 +135,11 @@ impl State {
             return;
         };
         let shared = self
-            .uses(id)
+            .versions_with_id(id)
             .next()
             .map(|(.., it)| &it.stored)
             .filter(|stored| stored.definition == definition);
-        let (bytes, fingerprints) = (definition.schema.len() + definition.bytes_beside(), OnceLock::new());
+        let (bytes, fingerprints) = (definition.schema.len() + definition.extra_bytes(), OnceLock::new());
         let stored = shared.cloned().unwrap_or_else(|| {
             Arc::new(StoredSchema {
                 definition,
@@ -145,7 +149,7 @@ impl State {
         });
         let is_deleted = value["deleted"] == true;
         let name: Arc<str> = subject.into();
-        self.uses.insert((id, name.clone(), version));
+        self.id_index.insert((id, name.clone(), version));
         Arc::make_mut(self.subjects.entry(name).or_default()).insert(version, Version { id, stored, is_deleted });
     }
 
@@ -154,14 +158,14 @@ impl State {
             return;
         };
         if let Some(gone) = Arc::make_mut(versions).remove(&version) {
-            self.uses.remove(&(gone.id, subject.into(), version));
+            self.id_index.remove(&(gone.id, subject.into(), version));
         }
         if versions.is_empty() {
             self.subjects.remove(subject);
         }
     }
 
-    /// Forgets what is deleted softly.
+    /// Removes soft-deleted versions.
     fn clear(&mut self, only: Option<&str>) {
         let deleted = self
             .all()
@@ -180,7 +184,7 @@ impl State {
         subjects.flat_map(|(subject, versions)| versions.iter().map(move |(number, it)| (&**subject, *number, it)))
     }
 
-    /// Those of one subject, with or without the deleted ones.
+    /// A subject's versions, including soft-deleted ones if `deleted` is true.
     pub(super) fn versions(
         &self,
         subject: &str,
@@ -199,28 +203,28 @@ impl State {
         self.subjects.get(subject)?.get(&number)
     }
 
-    /// Those that have an id.
-    pub(super) fn uses(&self, id: i32) -> impl Iterator<Item = (&str, i32, &Version)> {
+    /// The versions that have this schema id.
+    pub(super) fn versions_with_id(&self, id: i32) -> impl Iterator<Item = (&str, i32, &Version)> {
         let uses = self
-            .uses
+            .id_index
             .range((id, Arc::<str>::default(), i32::MIN)..)
             .take_while(move |it| it.0 == id);
         uses.filter_map(|(_, subject, number)| Some((&**subject, *number, self.version(subject, *number)?)))
     }
 
-    /// Those that refer to a version of a subject that is meant.
-    pub(super) fn referring(&self, subject: &str, is_meant: impl Fn(i32) -> bool) -> Vec<(&str, i32, &Version)> {
+    /// The versions that reference a version of `subject` for which `is_target` is true.
+    pub(super) fn referrers(&self, subject: &str, is_target: impl Fn(i32) -> bool) -> Vec<(&str, i32, &Version)> {
         let refers = |it: &Version| {
             it.stored
                 .definition
                 .references
                 .iter()
-                .any(|to| to.subject == subject && is_meant(to.version))
+                .any(|to| to.subject == subject && is_target(to.version))
         };
         self.all().filter(|(.., it)| refers(it)).collect()
     }
 
-    /// `kind`: config or mode.
+    /// `kind` must be `Config` or `Mode`.
     pub(super) fn settings(&self, kind: Kind, subject: Option<&str>) -> Option<&Settings> {
         self.settings
             .get(Key::new(kind, subject, None).text().as_str())
@@ -231,11 +235,11 @@ impl State {
         self.settings.len()
     }
 
-    /// The records that remove what a key names, for good.
-    pub(super) fn removal(&self, key: &Key) -> Vec<Record> {
+    /// Returns a tombstone for every known serialization of `key`.
+    pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
         let ours: Arc<str> = key.text().into();
         let others = self
-            .spellings
+            .key_variants
             .range((ours.clone(), Arc::default())..)
             .take_while(|it| it.0 == ours);
         let keys = others.map(|it| &it.1).chain([&ours]);

@@ -1,4 +1,4 @@
-//! The API as scripts, and the state against replays of its topic.
+//! Tests of the registry's API, and of rebuilding its state from the topic.
 
 mod api;
 mod forms;
@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::{ApiError, Code, Need, Permissions, Record, Request, SchemaCache, State, decide};
 
 /// Allows all but the subjects that begin with `secret`.
-struct Most;
+struct DenySecret;
 
-impl Permissions for Most {
+impl Permissions for DenySecret {
     fn sees(&self, subject: &str) -> bool {
         !subject.starts_with("secret")
     }
@@ -24,16 +24,16 @@ impl Permissions for Most {
     }
 }
 
-/// A registry whose topic is a list.
+/// A registry with an in-memory topic.
 #[derive(Default)]
 struct Registry {
     log: Vec<Record>,
     state: State,
-    parsed: SchemaCache,
+    cache: SchemaCache,
 }
 
 impl Registry {
-    fn of(log: impl IntoIterator<Item = Record>) -> Self {
+    fn from_log(log: impl IntoIterator<Item = Record>) -> Self {
         let mut registry = Registry::default();
         log.into_iter().for_each(|record| registry.append(record));
         registry
@@ -45,11 +45,12 @@ impl Registry {
         self.log.push(record);
     }
 
-    /// The answer to `METHOD /path`, or the code of its refusal.
-    fn ask(&mut self, line: &str, body: Value) -> Result<Value, u16> {
+    /// Sends `METHOD /path`. Returns the response body or the error code.
+    fn send(&mut self, line: &str, body: Value) -> Result<Value, u16> {
         let (method, target) = line.split_once(' ').unwrap();
         let request = Request::new(method, target, body.to_string().into_bytes()).unwrap();
-        let decision = decide(&request, &self.state, &self.parsed, &Most).map_err(|refusal| refusal.code as u16)?;
+        let decision =
+            decide(&request, &self.state, &self.cache, &DenySecret).map_err(|refusal| refusal.code as u16)?;
         if let Some(change) = decision.change {
             change.records.iter().for_each(|record| self.append(record.clone()));
             assert!(self.state.has(&change.records), "{line}");
@@ -57,18 +58,18 @@ impl Registry {
         Ok(serde_json::from_str(&decision.answer).unwrap())
     }
 
-    fn bare(&mut self, line: &str) -> Result<Value, u16> {
-        self.ask(line, Value::Null)
+    fn call(&mut self, line: &str) -> Result<Value, u16> {
+        self.send(line, Value::Null)
     }
 
-    /// The id that it gets.
+    /// Returns the assigned schema id.
     fn register(&mut self, subject: &str, body: Value) -> Result<i64, u16> {
-        let answer = self.ask(&format!("POST /subjects/{subject}/versions"), body)?;
+        let answer = self.send(&format!("POST /subjects/{subject}/versions"), body)?;
         Ok(answer["id"].as_i64().unwrap())
     }
 }
 
-/// A record of Avro with these fields; one that ends with `?` has a default.
+/// A request body with an Avro record of these fields. A name that ends in `?` gets a default.
 fn record(fields: &[&str]) -> Value {
     let field = |name: &&str| match name.strip_suffix('?') {
         Some(name) => json!({"name": name, "type": "int", "default": 0}),

@@ -5,42 +5,41 @@ use files::{Field, Rows, quoted};
 use model::Values;
 
 use super::WriteOptions;
-use super::survey::{InferredType, Survey};
+use super::survey::{InferredType, NewColumns};
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::{Result, TableAddress};
 
-/// The statement that makes it.
-pub(super) fn creation(rows: &mut Rows, target: &TableAddress, writing: &WriteOptions) -> Result<String> {
+pub(super) fn build_sql(rows: &mut Rows, target: &TableAddress, options: &WriteOptions) -> Result<String> {
     let dialect = target.address.dialect();
-    let mut survey = Survey::new(dialect, &[]);
-    for name in &writing.keys {
+    let mut survey = NewColumns::new(dialect, &[]);
+    for name in &options.keys {
         if survey.add(name).is_none() {
             let name = quoted(name);
             bail!("cannot create a column named {name}: choose another with --key");
         }
     }
-    let (is_json, mut are_texts) = (writing.layout.values == Values::Json, true);
+    let (is_json, mut are_texts) = (options.layout.values == Values::Json, true);
     rows.each(|row| {
         are_texts &= str::from_utf8(row.key).is_ok_and(|key| !key.contains('\0'));
         let fields = is_json.then(|| Field::all(row.value)).flatten();
-        fields.iter().flatten().for_each(|field| survey.note(field));
+        fields.iter().flatten().for_each(|field| survey.observe(field));
         Ok(())
     })?;
 
-    let format = writing.layout.keys.to_string();
+    let format = options.layout.keys.to_string();
     let parts: Vec<_> = format
         .split('/')
         .map(|it| matches!(it, "int" | "integer" | "long"))
         .collect();
-    let named = &survey.fields[..writing.keys.len()];
-    let own = [(KEY.to_owned(), InferredType::Nothing)];
+    let named = &survey.fields[..options.keys.len()];
+    let own = [(KEY.to_owned(), InferredType::Unknown)];
     let key = if named.is_empty() { &own[..] } else { named };
     let mut columns = Vec::new();
     for (at, (name, inferred)) in key.iter().enumerate() {
         let kind = match inferred.kind() {
-            Kind::Whole => Kind::Whole,
-            _ if parts.len() == key.len() && parts[at] => Kind::Whole,
+            Kind::Integer => Kind::Integer,
+            _ if parts.len() == key.len() && parts[at] => Kind::Integer,
             _ if named.is_empty() && !are_texts => Kind::Bytes,
             _ => Kind::Text,
         };
@@ -52,11 +51,11 @@ pub(super) fn creation(rows: &mut Rows, target: &TableAddress, writing: &WriteOp
     columns.extend(survey.columns().skip(named.len()));
     columns.push(match (is_json, dialect) {
         (false, _) => (VALUE, dialect.type_of(Kind::Bytes)),
-        // These take whatever a row has, which JSONB and MySQL's JSON do not.
+        // These types accept any row, unlike JSONB and MySQL's JSON.
         (true, Dialect::Postgres) => (REST, "JSON".to_owned()),
         (true, _) => (REST, dialect.type_of(Kind::Text)),
     });
-    columns.push((EXPIRES, dialect.type_of(Kind::Whole)));
+    columns.push((EXPIRES, dialect.type_of(Kind::Integer)));
 
     let columns = columns
         .iter()

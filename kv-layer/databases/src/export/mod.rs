@@ -1,4 +1,4 @@
-//! Rows into a table of theirs, in one transaction.
+//! Writes rows to an external table in one transaction.
 
 mod create_table;
 mod evolve;
@@ -22,78 +22,78 @@ use crate::{Error, Result, TableAddress};
 use evolve::Evolution;
 use plan::Plan;
 pub use position::Position;
-use position::Positions;
+use position::PositionStore;
 
-/// A table of theirs that is written to. After an error it is of no more use.
+/// A writer for an external table. It must not be reused after an error.
 pub struct Sink {
     session: Session,
     target: TableAddress,
-    /// Whether the foreign keys that deletions act on were looked up.
-    knows_dependents: bool,
+    /// Whether foreign keys with ON DELETE actions have been looked up.
+    checked_dependents: bool,
     evolution: Evolution,
 }
 
-/// What rows are, beside those that the table has.
+/// How the written rows relate to the table's existing rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
-    /// They replace those with their keys.
+    /// Upsert: replace existing rows that have the same key.
     Rows,
-    /// They replace all.
+    /// Replace the table's entire contents.
     Whole,
-    /// They are what has changed since its position, deletions too.
+    /// Apply the changes since the table's position, including deletions.
     Changes,
 }
 
 /// How rows are written.
 #[derive(Debug, Clone)]
 pub struct WriteOptions {
-    /// Of the table that they come from.
+    /// The layout of the source table.
     pub layout: Layout,
-    /// The columns of the key; else the primary key, or `_key` in a new table.
+    /// The key columns. If empty, the primary key is used, or `_key` in a new table.
     pub keys: Vec<String>,
-    /// What they are.
+    /// Whether to upsert, replace everything, or apply changes.
     pub extent: Extent,
-    /// The position that the table had before they were read.
+    /// The target table's position before the rows were read.
     pub before: Option<Position>,
-    /// The one that they bring it to, if one is kept.
+    /// The position to store with the rows, if any.
     pub after: Option<Position>,
 }
 
 /// The outcome of a write.
 #[derive(Debug, Default)]
 pub struct WriteResult {
-    /// How many rows.
+    /// Number of rows written.
     pub rows: u64,
-    /// Keys that have none, since it was deleted or their value is no JSON object.
+    /// Number of keys without a row, because it was deleted or its value is not a JSON object.
     pub gone: u64,
-    /// The table's position from now on.
+    /// The table's new position.
     pub position: Option<Position>,
-    /// What its user should know.
+    /// Warnings for the user.
     pub notes: BTreeSet<String>,
 }
 
 impl Sink {
-    /// Connects.
+    /// Connects to the database.
     pub async fn open(target: &TableAddress) -> Result<Self> {
         if target.name.eq_ignore_ascii_case(position::TABLE) {
             bail!("this table name is reserved for the offsets of followers: choose another with --table");
         }
         let mut session = Session::open(&target.address, Access::Write).await?;
-        let target = catalog::located(&mut session, target).await?;
+        let target = catalog::resolve_schema(&mut session, target).await?;
         Ok(Sink {
             session,
             target,
-            knows_dependents: false,
+            checked_dependents: false,
             evolution: Evolution::default(),
         })
     }
 
-    /// How far a follower has brought the table.
+    /// Returns the position that a continuous export has stored for the table.
     pub async fn position(&mut self) -> Result<Option<Position>> {
-        Positions::of(&self.target).read(&mut self.session).await
+        PositionStore::of(&self.target).read(&mut self.session).await
     }
 
-    /// Whether the table has rows; nothing if it is not there.
+    /// Whether the table has rows. Returns `None` if it does not exist.
     pub async fn has_rows(&mut self) -> Result<Option<bool>> {
         let Some(table) = Table::describe(&mut self.session, &self.target).await? else {
             return Ok(None);
@@ -101,56 +101,56 @@ impl Sink {
         table.has_rows(&mut self.session).await.map(Some)
     }
 
-    /// Writes all of these rows and their position, or nothing. A table that is not there is made; one that an export has made gets
-    /// the columns and types that the rows need.
-    pub async fn write(&mut self, mut rows: Rows, mut writing: WriteOptions) -> Result<WriteResult> {
+    /// Atomically writes the rows and their position. Creates the table if it is missing. If an export created it, adds
+    /// and widens columns as needed.
+    pub async fn write(&mut self, mut rows: Rows, mut options: WriteOptions) -> Result<WriteResult> {
         let (session, target) = (&mut self.session, &self.target);
-        let positions = Positions::of(target);
+        let positions = PositionStore::of(target);
         session.refresh(&target.address, Access::Write).await?;
         let (mut needs, mut notes) = (None, BTreeSet::new());
         let (plan, creation) = match Table::describe(session, target).await? {
             Some(table) => {
-                let plan = Plan::new(table, &writing)?;
-                let checked = beside(move || {
+                let plan = Plan::new(table, &options)?;
+                let checked = run_blocking(move || {
                     let plan = plan.check(&mut rows)?;
-                    Ok((evolve::Needs::of(&plan, &mut rows)?, plan, rows))
+                    Ok((evolve::SchemaNeeds::of(&plan, &mut rows)?, plan, rows))
                 });
                 let plan;
                 (needs, plan, rows) = checked.await?;
                 (Some(plan), None)
             }
-            None if writing.extent == Extent::Changes => return Err(Error::Away("the table was dropped".to_owned())),
+            None if options.extent == Extent::Changes => return Err(Error::Away("the table was dropped".to_owned())),
             None => {
-                let (target, writing) = (target.clone(), writing.clone());
+                let (target, options) = (target.clone(), options.clone());
                 let surveyed =
-                    beside(move || Ok((create_table::creation(&mut rows, &target, &writing)?, rows))).await?;
+                    run_blocking(move || Ok((create_table::build_sql(&mut rows, &target, &options)?, rows))).await?;
                 rows = surveyed.1;
                 (None, Some(surveyed.0))
             }
         };
         session.refresh(&target.address, Access::Write).await?;
-        if writing.after.is_some() && writing.before.is_none() {
-            positions.make(session).await?;
+        if options.after.is_some() && options.before.is_none() {
+            positions.ensure_table(session).await?;
         }
-        // MySQL commits when it makes a table. So the position of one that was dropped has to be gone before.
+        // CREATE TABLE commits implicitly in MySQL, so the stale position of a dropped table must be deleted first.
         if let (Dialect::MySql, Some(creation)) = (session.dialect, &creation) {
-            positions.forget(session, writing.before.take()).await?;
+            positions.delete(session, options.before.take()).await?;
             session.command(creation).await?;
         }
         // Row-level security makes an upsert fail, but a deletion would skip hidden rows.
-        if writing.extent != Extent::Rows || writing.after.is_some() {
+        if options.extent != Extent::Rows || options.after.is_some() {
             session.require_all_rows();
         }
         let mut change = match (&plan, needs) {
-            (Some(plan), Some(needs)) => self.evolution.prepare(session, target, plan, needs, &writing).await?,
+            (Some(plan), Some(needs)) => self.evolution.prepare(session, target, plan, needs, &options).await?,
             _ => None,
         };
         if let (Dialect::MySql, Some(change)) = (session.dialect, &mut change) {
             self.evolution.alter(session, change, &mut notes).await?;
         }
         session.begin().await?;
-        // From here on others wait for this row, and then find that they were overtaken.
-        let claim = positions.claim(session, &writing).await?;
+        // Locks the position row. Concurrent writers wait for it, and then fail with `Overtaken`.
+        let claim = positions.claim(session, &options).await?;
         if let Some(creation) = creation.filter(|_| session.dialect != Dialect::MySql) {
             session.command(&creation).await?;
         }
@@ -164,21 +164,21 @@ impl Sink {
             (Some(plan), None) => plan,
             (None, None) => {
                 let table = Table::describe(session, target).await?;
-                Plan::new(table.ok_or(Error::Overtaken)?, &writing)?.feeding_all()
+                Plan::new(table.ok_or(Error::Overtaken)?, &options)?.writing_all()
             }
         };
-        catalog::check_writing(session, target, &plan.key_names()).await?;
-        if writing.extent == Extent::Whole {
-            notes.extend(truncate::empty(session, target, &plan.table).await?);
-        } else if writing.after.is_some() && !std::mem::replace(&mut self.knows_dependents, true) {
+        catalog::check_writable(session, target, &plan.key_names()).await?;
+        if options.extent == Extent::Whole {
+            notes.extend(truncate::delete_all(session, target, &plan.table).await?);
+        } else if options.after.is_some() && !std::mem::replace(&mut self.checked_dependents, true) {
             let dependents = catalog::dependents(session, target).await?;
             notes.extend(dependents.iter().map(|name| {
                 let name = files::quoted(name);
                 format!("each deletion will also delete or change rows of {name} through a foreign key")
             }));
         }
-        let position = claim.map(|position| position.feeding(plan.fed_names()));
-        let mut written = writer::fill(session, target, &plan, rows, writing.extent).await?;
+        let position = claim.map(|position| position.with_columns(plan.written_names()));
+        let mut written = writer::write_rows(session, target, &plan, rows, options.extent).await?;
         // Another export may have widened a column since the rows were converted. The write's own locks prevent it from now on.
         if plan.table.is_managed() && written.rows > 0 {
             evolve::check_unchanged(session, target, &plan.table).await?;
@@ -192,10 +192,10 @@ impl Sink {
     }
 }
 
-async fn beside<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    joined(tokio::task::spawn_blocking(work).await)
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    unwrap_join(tokio::task::spawn_blocking(work).await)
 }
 
-fn joined<T>(ended: Result<T, tokio::task::JoinError>) -> T {
-    ended.unwrap_or_else(|problem| std::panic::resume_unwind(problem.into_panic()))
+fn unwrap_join<T>(result: Result<T, tokio::task::JoinError>) -> T {
+    result.unwrap_or_else(|problem| std::panic::resume_unwind(problem.into_panic()))
 }

@@ -1,4 +1,4 @@
-//! Temporary values for a unique column, which let two rows swap theirs. Pure.
+//! Generates temporary values for a unique column, so that two rows can swap values. No I/O.
 //!
 //! Only the database knows which values a column's type and constraints accept. So the candidates resemble the row's real value in
 //! several ways, and the writer tries them in turn.
@@ -9,16 +9,16 @@ use rand::rngs::StdRng;
 use crate::column_type::Kind;
 use crate::value::Cell;
 
-/// Candidates for one value. The last is NULL, because other rows may reference the column.
+/// Number of candidates per value. NULL is tried last, because other rows may reference the column.
 pub(super) const CANDIDATES: usize = 49;
-/// How far a number moves.
-const DISTANCES: [i64; 4] = [1 << 20, 1 << 14, 100, 8];
+/// Maximum random offsets that are added to a numeric value.
+const MAX_OFFSETS: [i64; 4] = [1 << 20, 1 << 14, 100, 8];
 
 /// Candidate number `attempt` for a column that is going to hold `wanted`.
 pub(super) fn candidate(wanted: &Cell, kind: Kind, attempt: usize, random: &mut StdRng) -> Cell {
-    let style = attempt % DISTANCES.len();
-    let distance = random.random_range(1..=DISTANCES[style]);
-    let distance = if (attempt / DISTANCES.len()).is_multiple_of(2) {
+    let style = attempt % MAX_OFFSETS.len();
+    let distance = random.random_range(1..=MAX_OFFSETS[style]);
+    let distance = if (attempt / MAX_OFFSETS.len()).is_multiple_of(2) {
         distance
     } else {
         -distance
@@ -26,7 +26,7 @@ pub(super) fn candidate(wanted: &Cell, kind: Kind, attempt: usize, random: &mut 
     match wanted {
         _ if attempt == CANDIDATES - 1 || kind == Kind::Bool => Cell::Null,
         Cell::Null => Cell::Null,
-        Cell::Whole(number) => Cell::Whole(number.wrapping_add(distance)),
+        Cell::Int(number) => Cell::Int(number.wrapping_add(distance)),
         Cell::Float(number) => Cell::Float(number + distance as f64),
         Cell::Bytes(bytes) => Cell::Bytes((0..bytes.len().max(1)).map(|_| random.random()).collect()),
         Cell::Text(text) if style == 0 && matches!(kind, Kind::Text | Kind::Any) => {

@@ -1,4 +1,4 @@
-//! Which part of a row goes to which column. Pure but for reading the rows.
+//! Maps a row's key and fields to the target table's columns. Does no I/O except reading the spooled rows.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -14,112 +14,115 @@ use crate::value::number::{self, Digits};
 use crate::value::{Cell, Fit, Loss, json_text, loss, text_of, to_cell};
 use crate::{Error, Result};
 
-/// So many things are told of one write.
+/// Maximum number of field warnings per write.
 const MAX_NOTES: usize = 20;
 
 #[derive(Clone)]
 pub(super) struct Plan {
     pub(super) table: Table,
     pub(super) key: Vec<usize>,
-    /// For each column whether it is written. One that no row has had a field for is theirs alone.
-    pub(super) fed: Vec<bool>,
-    /// Splits a key for several columns.
-    parts: KeyFormat,
-    /// The columns for fields, by their names.
-    places: HashMap<String, usize>,
+    /// Whether the export writes each column. A column for which no row has had a field is left untouched.
+    pub(super) written: Vec<bool>,
+    /// Splits a composite key into its columns.
+    key_format: KeyFormat,
+    /// Column index by field name.
+    by_name: HashMap<String, usize>,
     rest: Option<usize>,
     expires: Option<usize>,
-    /// Of a table of bytes.
+    /// The `_value` column, if the values are raw bytes.
     value: Option<usize>,
 }
 
-/// For each column what a row has for it.
+/// A row's value for each column, or `None` if it has no such field.
 pub(super) type Cells = Vec<Option<Cell>>;
 
 impl Plan {
-    pub(super) fn new(table: Table, writing: &WriteOptions) -> Result<Self> {
-        let key = table.key(&writing.keys)?;
-        let parts = vec!["string"; key.len()].join("/").parse();
-        let parts =
-            parts.map_err(|problem| Error::Wrong(format!("the table's key has too many columns: {problem}")))?;
-        let value = match writing.layout.values {
+    pub(super) fn new(table: Table, options: &WriteOptions) -> Result<Self> {
+        let key = table.key(&options.keys)?;
+        let key_format = vec!["string"; key.len()].join("/").parse();
+        let key_format =
+            key_format.map_err(|problem| Error::Wrong(format!("the table's key has too many columns: {problem}")))?;
+        let value = match options.layout.values {
             Values::Json => None,
-            Values::Bytes => Some(table.named(VALUE, "binary values")?),
+            Values::Bytes => Some(table.require_column(VALUE, "binary values")?),
         };
         let (rest, expires) = (table.find(REST), table.find(EXPIRES));
-        let before = writing.before.as_ref().map(|position| &position.fed);
-        let (mut places, mut fed) = (HashMap::new(), Vec::new());
+        let before = options.before.as_ref().map(|position| &position.written_columns);
+        let (mut by_name, mut written) = (HashMap::new(), Vec::new());
         for (at, column) in table.columns.iter().enumerate() {
             let is_ours = key.contains(&at) || [rest, expires, value].contains(&Some(at));
-            fed.push(is_ours || (!column.is_computed && before.is_some_and(|fed| fed.contains(&column.name))));
+            written
+                .push(is_ours || (!column.is_computed && before.is_some_and(|written| written.contains(&column.name))));
             if !columns::is_own(&column.name) {
-                places.insert(column.name.clone(), at);
+                by_name.insert(column.name.clone(), at);
             }
         }
         Ok(Plan {
             table,
             key,
-            fed,
-            parts,
-            places,
+            written,
+            key_format,
+            by_name,
             rest,
             expires,
             value,
         })
     }
 
-    /// For a table that was made for the rows.
-    pub(super) fn feeding_all(mut self) -> Self {
-        self.fed = self.table.columns.iter().map(|it| !it.is_computed).collect();
+    /// Writes all non-generated columns. For a table that was just created for these rows.
+    pub(super) fn writing_all(mut self) -> Self {
+        self.written = self.table.columns.iter().map(|it| !it.is_computed).collect();
         self
     }
 
     /// Also writes these columns from now on.
-    pub(super) fn feeding(mut self, names: &BTreeSet<String>) -> Self {
-        let columns = self.fed.iter_mut().zip(&self.table.columns);
-        columns.for_each(|(fed, column)| *fed |= names.contains(&column.name));
+    pub(super) fn also_writing(mut self, names: &BTreeSet<String>) -> Self {
+        let columns = self.written.iter_mut().zip(&self.table.columns);
+        columns.for_each(|(written, column)| *written |= names.contains(&column.name));
         self
     }
 
     /// The columns that a write changes in an existing row.
     pub(super) fn assigned(&self) -> impl Iterator<Item = usize> {
-        (0..self.fed.len()).filter(|at| self.fed[*at] && !self.key.contains(at) && !self.table.columns[*at].is_fixed)
+        (0..self.written.len())
+            .filter(|at| self.written[*at] && !self.key.contains(at) && !self.table.columns[*at].is_immutable)
     }
 
-    /// Sees that all rows fit, and which columns they have something for.
+    /// Validates all rows, and determines which columns they have values for.
     pub(super) fn check(mut self, rows: &mut Rows) -> Result<Self> {
-        let mut fed = self.fed.clone();
-        // Only these types have several spellings of one value: 1.0 and 1.00, or one time in two zones.
+        let mut written = self.written.clone();
+        // Only these types have several representations of one value: 1.0 and 1.00, or the same instant in two time
+        // zones.
         let has_spellings =
-            |at: &usize| !matches!(self.table.columns[*at].kind, Kind::Text | Kind::Whole | Kind::Bytes);
+            |at: &usize| !matches!(self.table.columns[*at].kind, Kind::Text | Kind::Integer | Kind::Bytes);
         let (has_spellings, hasher, mut keys) =
             (self.key.iter().any(has_spellings), RandomState::new(), HashSet::new());
         rows.each(|row| {
             let Some(cells) = self.cells(row, &mut BTreeSet::new())? else { return Ok(()) };
-            if has_spellings && !keys.insert(hasher.hash_one(self.stored_key(&cells))) {
+            if has_spellings && !keys.insert(hasher.hash_one(self.normalized_key(&cells))) {
                 return Err(files::Error::File(format!(
                     "row {}: its key equals another row's key in this column type, so only one would be kept: delete one, or use \
                      a text column for the key",
                     quoted(row.key)
                 )));
             }
-            fed.iter_mut().zip(cells).for_each(|(fed, cell)| *fed |= cell.is_some());
+            written.iter_mut().zip(cells).for_each(|(written, cell)| *written |= cell.is_some());
             Ok(())
         })?;
-        self.fed = fed;
+        self.written = written;
         Ok(self)
     }
 
-    /// The key of a row, in one spelling for each value.
-    fn stored_key(&self, cells: &Cells) -> Vec<String> {
+    /// Normalizes a row's key, so that keys which the database considers equal compare equal.
+    fn normalized_key(&self, cells: &Cells) -> Vec<String> {
         let part = |at: &usize| {
             let kind = self.table.columns[*at].kind;
             let text = match &cells[*at] {
                 Some(Cell::Text(text)) => text.clone(),
-                Some(Cell::Whole(number)) => number.to_string(),
+                Some(Cell::Int(number)) => number.to_string(),
                 other => format!("{other:?}"),
             };
-            match Digits::of(&text).filter(|_| kind.is_number() || kind == Kind::Any) {
+            match Digits::parse(&text).filter(|_| kind.is_number() || kind == Kind::Any) {
                 Some(digits) => format!("{} {digits:?}", text.starts_with('-')),
                 None => text,
             }
@@ -134,10 +137,10 @@ impl Plan {
             .collect()
     }
 
-    pub(super) fn fed_names(&self) -> BTreeSet<String> {
-        let columns = self.table.columns.iter().zip(&self.fed);
+    pub(super) fn written_names(&self) -> BTreeSet<String> {
+        let columns = self.table.columns.iter().zip(&self.written);
         columns
-            .filter(|(_, fed)| **fed)
+            .filter(|(_, written)| **written)
             .map(|(it, _)| it.name.clone())
             .collect()
     }
@@ -151,7 +154,7 @@ impl Plan {
         !row.is_deletion() && (self.value.is_some() || Field::all(row.value).is_some())
     }
 
-    /// The cells of a row; nothing if it is none.
+    /// Converts a row to cells. Returns `None` for a tombstone or a value that is not a JSON object.
     pub(super) fn cells(&self, row: Row<'_>, notes: &mut BTreeSet<String>) -> files::Result<Option<Cells>> {
         let fields = match self.value {
             _ if row.is_deletion() => None,
@@ -159,27 +162,27 @@ impl Plan {
             None => Field::all(row.value),
         };
         let Some(fields) = fields else { return Ok(None) };
-        let wrong = |problem| files::Error::File(format!("row {}: {problem}", quoted(row.key)));
-        let key = self.key_cells(row.key).map_err(wrong)?;
-        let mut cells = self.of_fields(&fields, &key, notes).map_err(wrong)?;
+        let row_error = |problem| files::Error::File(format!("row {}: {problem}", quoted(row.key)));
+        let key = self.key_cells(row.key).map_err(row_error)?;
+        let mut cells = self.field_cells(&fields, &key, notes).map_err(row_error)?;
         for (at, cell) in self.key.iter().zip(key) {
             cells[*at] = Some(cell);
         }
         if let Some(at) = self.value {
-            let cell = self.of_bytes(row.value, at);
-            cells[at] = Some(cell.ok_or_else(|| wrong(self.mismatch(row.value, at)))?);
+            let cell = self.bytes_cell(row.value, at);
+            cells[at] = Some(cell.ok_or_else(|| row_error(self.mismatch(row.value, at)))?);
         }
         if let (Some(at), Some(end)) = (self.expires, row.expires) {
             let end = end.to_string();
             let cell = self.fit(&end, at).cell();
-            cells[at] = Some(cell.ok_or_else(|| wrong(self.mismatch(end.as_bytes(), at)))?);
+            cells[at] = Some(cell.ok_or_else(|| row_error(self.mismatch(end.as_bytes(), at)))?);
         }
         Ok(Some(cells))
     }
 
-    /// The cells of a key. They come from the key alone, for a deletion has nothing else.
+    /// Converts a key to cells. Does not use the value's fields, because a tombstone has none.
     pub(super) fn key_cells(&self, key: &[u8]) -> Result<Vec<Cell>, String> {
-        let split = || self.parts.split(key).ok();
+        let split = || self.key_format.split(key).ok();
         let parts = match self.key[..] {
             [at] if self.table.columns[at].name == KEY && self.table.columns[at].kind == Kind::Bytes => {
                 return Ok(vec![Cell::Bytes(key.to_vec())]);
@@ -194,13 +197,15 @@ impl Plan {
         let cell = |(part, at): (&String, &usize)| {
             let kind = self.table.columns[*at].kind;
             let is_number = match kind {
-                Kind::Any => number::whole(part).is_some(),
-                _ => kind.is_number() && Digits::of(part).is_some(),
+                Kind::Any => number::parse_int(part).is_some(),
+                _ => kind.is_number() && Digits::parse(part).is_some(),
             };
             match self.fit_with_loss(&if is_number { part.clone() } else { json_text(part) }, *at) {
                 (Fit::Exact(cell), _) => Ok(cell),
-                // Else two keys could become one.
-                (Fit::Near(cell), Loss::None) if matches!(kind, Kind::Instant(_) | Kind::Local(_) | Kind::Uuid) => {
+                // Accept only lossless conversions, or two keys could collide.
+                (Fit::Near(cell), Loss::None)
+                    if matches!(kind, Kind::TimestampTz(_) | Kind::Timestamp(_) | Kind::Uuid) =>
+                {
                     Ok(cell)
                 }
                 _ => Err(self.mismatch(part.as_bytes(), *at)),
@@ -209,8 +214,8 @@ impl Plan {
         parts.iter().zip(&self.key).map(cell).collect()
     }
 
-    fn of_fields(&self, fields: &[Field<'_>], key: &[Cell], notes: &mut BTreeSet<String>) -> Result<Cells, String> {
-        let (mut cells, mut rest) = (vec![None; self.fed.len()], Vec::new());
+    fn field_cells(&self, fields: &[Field<'_>], key: &[Cell], notes: &mut BTreeSet<String>) -> Result<Cells, String> {
+        let (mut cells, mut rest) = (vec![None; self.written.len()], Vec::new());
         let mut note = |name: &str, what: &str| {
             if notes.len() < MAX_NOTES {
                 notes.insert(format!("field {} {what}", quoted(name)));
@@ -220,7 +225,7 @@ impl Plan {
         };
         for field in fields {
             let name = field.name().unwrap_or_default();
-            let Some(at) = self.place(&name) else {
+            let Some(at) = self.column_index(&name) else {
                 match self.rest {
                     Some(_) => note(&name, "has no column, and is stored in _rest"),
                     None => note(&name, "has no column, and is omitted"),
@@ -247,7 +252,7 @@ impl Plan {
                 rest.push(*field);
             }
             cells[at] = match (fit.cell(), self.key.iter().position(|it| *it == at)) {
-                (cell, Some(part)) if !agrees(field.value, cell.as_ref(), &key[part]) => {
+                (cell, Some(part)) if !matches_key(field.value, cell.as_ref(), &key[part]) => {
                     let (name, value) = (quoted(&*name), quoted(field.value));
                     return Err(format!(
                         "field {name} contains {value}, which differs from the row's key: choose other columns with --key"
@@ -270,13 +275,14 @@ impl Plan {
         Ok(cells)
     }
 
-    /// The column of a field. In a table that need not give rows back, `createdAt` also finds the `createdat` that SQL makes of it.
-    pub(super) fn place(&self, name: &str) -> Option<usize> {
-        let folded = || self.places.get(&name.to_lowercase()).filter(|_| self.rest.is_none());
-        self.places.get(name).or_else(folded).copied()
+    /// Returns a field's column. In a table without `_rest`, which need not round-trip, `createdAt` also matches the
+    /// case-folded column `createdat`.
+    pub(super) fn column_index(&self, name: &str) -> Option<usize> {
+        let folded = || self.by_name.get(&name.to_lowercase()).filter(|_| self.rest.is_none());
+        self.by_name.get(name).or_else(folded).copied()
     }
 
-    fn of_bytes(&self, bytes: &[u8], at: usize) -> Option<Cell> {
+    fn bytes_cell(&self, bytes: &[u8], at: usize) -> Option<Cell> {
         match self.table.columns[at].kind {
             Kind::Bytes | Kind::Any => Some(Cell::Bytes(bytes.to_vec())),
             _ => self.fit(&json_text(str::from_utf8(bytes).ok()?), at).cell(),
@@ -303,7 +309,7 @@ impl Plan {
 
     fn mismatch(&self, value: &[u8], at: usize) -> String {
         let column = &self.table.columns[at];
-        let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.wants());
+        let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.expected());
         let declared = &column.declared;
         format!(
             "cannot store {value} in column {name}, which accepts {wants} if type {declared} stores it unchanged: change the \
@@ -312,8 +318,8 @@ impl Plan {
     }
 }
 
-/// Whether a field has what the key has for its column.
-fn agrees(json: &str, cell: Option<&Cell>, of_key: &Cell) -> bool {
-    let as_number = || text_of(json).and_then(|text| number::whole(&text)).map(Cell::Whole);
+/// Whether a field's value agrees with the key part for the same column.
+fn matches_key(json: &str, cell: Option<&Cell>, of_key: &Cell) -> bool {
+    let as_number = || text_of(json).and_then(|text| number::parse_int(&text)).map(Cell::Int);
     json == "null" || cell == Some(of_key) || as_number().as_ref() == Some(of_key)
 }

@@ -1,7 +1,8 @@
-//! How far a table of theirs is, as a row of `weir_offsets` beside it.
+//! Stores an export's offsets as a row of `weir_offsets`, next to the target table.
 //!
-//! Invariant: the row changes only in the transaction that writes the rows, and only if it still has the turn that its writer has read. So
-//! whoever repeats a commit that was done after all, or comes second, writes nothing.
+//! Invariant: the row changes only in the transaction that writes the data, and only if its version (`turn`) is still
+//! the one that the writer read. So neither the retry of a commit that did succeed nor a competing writer writes
+//! anything.
 
 use std::collections::BTreeSet;
 
@@ -14,56 +15,59 @@ use crate::value::Cell;
 use crate::{Error, Result, TableAddress};
 
 pub(super) const TABLE: &str = "weir_offsets";
-const NAME: &str = "table_name";
+const KEY_COLUMN: &str = "table_name";
 /// The other columns, in the order of [`Position::cells`].
 const COLUMNS: [(&str, Kind); 6] = [
     ("topic", Kind::Text),
     ("topic_id", Kind::Text),
     ("next_offsets", Kind::Text),
-    ("as_of_ms", Kind::Whole),
+    ("as_of_ms", Kind::Integer),
     ("fed_columns", Kind::Text),
-    ("turn", Kind::Whole),
+    ("turn", Kind::Integer),
 ];
 
-/// The moment of a log that a table has.
+/// The point in a topic's log that an exported table reflects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
-    /// Whose log.
+    /// The source topic.
     pub topic: String,
-    /// The id of that topic, which one that is made anew does not have.
+    /// The topic id, which changes if the topic is recreated.
     pub topic_id: String,
-    /// For each partition, the first offset that does not count.
+    /// The next offset to export from each partition.
     pub offsets: Vec<i64>,
-    /// When these were its ends, in milliseconds since 1970.
+    /// When these were the end offsets, in milliseconds since 1970.
     pub as_of_ms: i64,
-    /// The columns that rows have had fields for. All others are left alone.
-    pub(super) fed: BTreeSet<String>,
-    /// Grows with each write.
-    turn: i64,
+    /// The columns that the export writes. All others are left untouched.
+    pub(super) written_columns: BTreeSet<String>,
+    /// Increases with each write, for compare-and-set. Stored in the `turn` column.
+    version: i64,
 }
 
-/// The table of positions, for one table.
-pub(super) struct Positions {
+/// Access to one target table's row in `weir_offsets`.
+pub(super) struct PositionStore {
     table: TableAddress,
     name: Cell,
 }
 
 impl Position {
-    /// One that is not written yet.
+    /// Creates a position that is not stored yet.
     pub fn new(topic: String, topic_id: String, offsets: Vec<i64>, as_of_ms: i64) -> Self {
         Position {
             topic,
             topic_id,
             offsets,
             as_of_ms,
-            fed: BTreeSet::new(),
-            // By the clock, so that a row that is deleted and made anew does not have the same again.
-            turn: as_of_ms,
+            written_columns: BTreeSet::new(),
+            // Start from the clock, so that a deleted and recreated row does not reuse a version.
+            version: as_of_ms,
         }
     }
 
-    pub(super) fn feeding(self, fed: BTreeSet<String>) -> Self {
-        Position { fed, ..self }
+    pub(super) fn with_columns(self, written_columns: BTreeSet<String>) -> Self {
+        Position {
+            written_columns,
+            ..self
+        }
     }
 
     fn cells(&self) -> Vec<Cell> {
@@ -71,35 +75,35 @@ impl Position {
             self.topic.as_str().into(),
             self.topic_id.as_str().into(),
             Cell::Text(serde_json::json!(self.offsets).to_string()),
-            Cell::Whole(self.as_of_ms),
-            Cell::Text(serde_json::json!(self.fed).to_string()),
-            Cell::Whole(self.turn),
+            Cell::Int(self.as_of_ms),
+            Cell::Text(serde_json::json!(self.written_columns).to_string()),
+            Cell::Int(self.version),
         ]
     }
 
-    fn of_cells(cells: &[Cell]) -> Option<Self> {
-        let [topic, topic_id, offsets, as_of_ms, fed, turn] = cells else {
+    fn from_cells(cells: &[Cell]) -> Option<Self> {
+        let [topic, topic_id, offsets, as_of_ms, columns, version] = cells else {
             return None;
         };
         Some(Position {
             topic: topic.text().to_owned(),
             topic_id: topic_id.text().to_owned(),
             offsets: serde_json::from_str(offsets.text()).ok()?,
-            as_of_ms: as_of_ms.whole(),
-            fed: serde_json::from_str(fed.text()).ok()?,
-            turn: turn.whole(),
+            as_of_ms: as_of_ms.as_int(),
+            written_columns: serde_json::from_str(columns.text()).ok()?,
+            version: version.as_int(),
         })
     }
 }
 
-impl Positions {
+impl PositionStore {
     pub(super) fn of(target: &TableAddress) -> Self {
         let name = match target.address.dialect() {
             Dialect::Sqlite => target.name.to_ascii_lowercase(),
             _ => target.name.clone(),
         };
-        let (table, name) = (target.beside(TABLE), Cell::Text(name));
-        Positions { table, name }
+        let (table, name) = (target.sibling(TABLE), Cell::Text(name));
+        PositionStore { table, name }
     }
 
     pub(super) async fn read(&self, session: &mut Session) -> Result<Option<Position>> {
@@ -112,44 +116,48 @@ impl Positions {
             "TEXT"
         };
         let columns = COLUMNS.map(|(name, _)| format!("CAST({name} AS {text})")).join(", ");
-        let sql = self.sql(&format!("SELECT {columns} FROM"), &format!("WHERE {NAME} = ?"));
-        let rows = session.ask(&sql, std::slice::from_ref(&self.name)).await?;
-        let unread = || {
+        let sql = self.sql(&format!("SELECT {columns} FROM"), &format!("WHERE {KEY_COLUMN} = ?"));
+        let rows = session.query(&sql, std::slice::from_ref(&self.name)).await?;
+        let corrupt = || {
             Error::Wrong(format!(
                 "the table's row in {TABLE} is corrupt: delete that row, and add --replace"
             ))
         };
-        let position = rows.first().map(|row| Position::of_cells(row).ok_or_else(unread));
+        let position = rows.first().map(|row| Position::from_cells(row).ok_or_else(corrupt));
         position.transpose()
     }
 
-    /// Makes the table, unless it is there: who has not the right to can have another make it.
-    pub(super) async fn make(&self, session: &mut Session) -> Result<()> {
+    /// Creates `weir_offsets` only if it is missing, so that it can be created in advance for a user without that
+    /// privilege.
+    pub(super) async fn ensure_table(&self, session: &mut Session) -> Result<()> {
         let dialect = session.dialect;
         if Table::describe(session, &self.table).await?.is_none() {
             let columns = COLUMNS.map(|(name, kind)| format!("{name} {} NOT NULL", dialect.type_of(kind)));
             let (key, options) = (dialect.type_of_key(Kind::Text, 1), dialect.table_options());
-            let columns = format!("({NAME} {key} NOT NULL PRIMARY KEY, {}){options}", columns.join(", "));
-            let made = session.command(&self.sql("CREATE TABLE", &columns)).await;
-            // Another one may have made it just now.
+            let columns = format!(
+                "({KEY_COLUMN} {key} NOT NULL PRIMARY KEY, {}){options}",
+                columns.join(", ")
+            );
+            let created = session.command(&self.sql("CREATE TABLE", &columns)).await;
+            // A concurrent export may just have created it.
             if Table::describe(session, &self.table).await?.is_none() {
-                return made;
+                return created;
             }
         }
-        catalog::check_writing(session, &self.table, &[NAME]).await
+        catalog::check_writable(session, &self.table, &[KEY_COLUMN]).await
     }
 
-    /// Takes the row for this transaction, and gives the position that it is to write at its end.
-    pub(super) async fn claim(&self, session: &mut Session, writing: &WriteOptions) -> Result<Option<Position>> {
-        let Some(mut after) = writing.after.clone() else {
+    /// Locks the row for this transaction by compare-and-set. Returns the position to write before committing.
+    pub(super) async fn claim(&self, session: &mut Session, options: &WriteOptions) -> Result<Option<Position>> {
+        let Some(mut after) = options.after.clone() else {
             return Ok(None);
         };
-        let changed = match &writing.before {
+        let changed = match &options.before {
             Some(before) => {
-                after.turn = after.turn.max(before.turn.saturating_add(1));
-                let sql = self.sql("UPDATE", &format!("SET turn = ? WHERE {NAME} = ? AND turn = ?"));
-                let cells = [Cell::Whole(after.turn), self.name.clone(), Cell::Whole(before.turn)];
-                session.change(&sql, &cells).await?
+                after.version = after.version.max(before.version.saturating_add(1));
+                let sql = self.sql("UPDATE", &format!("SET turn = ? WHERE {KEY_COLUMN} = ? AND turn = ?"));
+                let cells = [Cell::Int(after.version), self.name.clone(), Cell::Int(before.version)];
+                session.execute(&sql, &cells).await?
             }
             None => {
                 let (verb, otherwise) = match session.dialect {
@@ -159,27 +167,27 @@ impl Positions {
                 let names = COLUMNS.map(|(name, _)| name).join(", ");
                 let sql = self.sql(
                     verb,
-                    &format!("({names}, {NAME}) VALUES (?, ?, ?, ?, ?, ?, ?) {otherwise}"),
+                    &format!("({names}, {KEY_COLUMN}) VALUES (?, ?, ?, ?, ?, ?, ?) {otherwise}"),
                 );
-                session.change(&sql, &self.cells(&after)).await?
+                session.execute(&sql, &self.cells(&after)).await?
             }
         };
         (changed == 1).then_some(Some(after)).ok_or(Error::Overtaken)
     }
 
-    /// Within the transaction that has claimed it.
+    /// Must run in the transaction that claimed the row.
     pub(super) async fn write(&self, session: &mut Session, position: &Position) -> Result<()> {
         let columns = COLUMNS.map(|(name, _)| format!("{name} = ?")).join(", ");
-        let sql = self.sql("UPDATE", &format!("SET {columns} WHERE {NAME} = ?"));
-        session.change(&sql, &self.cells(position)).await.map(drop)
+        let sql = self.sql("UPDATE", &format!("SET {columns} WHERE {KEY_COLUMN} = ?"));
+        session.execute(&sql, &self.cells(position)).await.map(drop)
     }
 
-    /// Deletes the row, if it still is this one.
-    pub(super) async fn forget(&self, session: &mut Session, position: Option<Position>) -> Result<()> {
+    /// Deletes the row if its version still matches `position`.
+    pub(super) async fn delete(&self, session: &mut Session, position: Option<Position>) -> Result<()> {
         let Some(position) = position else { return Ok(()) };
-        let sql = self.sql("DELETE FROM", &format!("WHERE {NAME} = ? AND turn = ?"));
-        let cells = [self.name.clone(), Cell::Whole(position.turn)];
-        let changed = session.change(&sql, &cells).await?;
+        let sql = self.sql("DELETE FROM", &format!("WHERE {KEY_COLUMN} = ? AND turn = ?"));
+        let cells = [self.name.clone(), Cell::Int(position.version)];
+        let changed = session.execute(&sql, &cells).await?;
         (changed == 1).then_some(()).ok_or(Error::Overtaken)
     }
 
@@ -187,9 +195,9 @@ impl Positions {
         position.cells().into_iter().chain([self.name.clone()]).collect()
     }
 
-    /// A statement, by what stands before and behind the table's name.
-    fn sql(&self, before: &str, behind: &str) -> String {
-        let behind = self.table.address.dialect().numbered(behind);
-        format!("{before} {} {behind}", self.table.sql())
+    /// Builds a statement from the SQL before and after the table's name.
+    fn sql(&self, before: &str, after: &str) -> String {
+        let after = self.table.address.dialect().placeholders(after);
+        format!("{before} {} {after}", self.table.sql())
     }
 }

@@ -1,7 +1,7 @@
-//! Rows as statements, many in each. Pure but for reading the rows.
+//! Builds multi-row upsert and delete statements. Does no I/O except reading the spooled rows.
 //!
-//! PostgreSQL gets them as one parameter, a list in JSON, and reads each value as its column's type does. The others get a parameter for
-//! each value.
+//! PostgreSQL receives the rows as one JSON array parameter, and parses each value as its column's type. MySQL and
+//! SQLite get one parameter per value.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -15,41 +15,41 @@ use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::value::{Cell, json_text};
 
-/// Rows are sent when they have so many bytes, are so many, or have so many values: SQLite takes 32,766 parameters.
+/// A batch is sent when it reaches any of these limits. SQLite allows at most 32,766 parameters.
 const MAX_BYTES: usize = 1 << 20;
 const MAX_ROWS: usize = 1000;
 const MAX_CELLS: usize = 30_000;
-/// What MySQL says where a row has met one with another key; see [`upsert`].
-pub(super) const MET_ANOTHER: &str = "out of range in 'exp(";
+/// MySQL's error if an upsert conflicts with a row that has a different key; see [`upsert`].
+pub(super) const MYSQL_OTHER_KEY: &str = "out of range in 'exp(";
 
-/// What PostgreSQL and SQLite say if two keys are equal by their column's collation: see [`key_guard`]. The second is
-/// PostgreSQL's message for two in one statement.
+/// The errors of PostgreSQL and SQLite if two keys are equal under the column's collation; see [`key_guard`]. The
+/// second is PostgreSQL's if both keys are in one statement.
 pub(super) const KEY_COLLISION: [&str; 2] = ["weir: key collision", "cannot affect row a second time"];
 
 /// A statement and its parameters.
 pub(super) type Statement = (String, Vec<Cell>);
 
-/// Rows that name the same columns, which include the key.
+/// Rows that set the same columns, including the key.
 #[derive(Debug, Clone)]
 pub(super) struct Group {
     pub(super) columns: Vec<usize>,
-    /// Row after row.
+    /// In row-major order.
     pub(super) cells: Vec<Cell>,
 }
 
-/// The next thing to write.
+/// A statement for the writer to execute.
 pub(super) enum Step {
     Delete(Statement),
-    /// With its rows, in case the database rejects the statement.
+    /// Includes the rows, so that they can be retried if the statement is rejected.
     Upsert(Statement, Group),
 }
 
-/// Rows on their way, by the columns that they name.
+/// Buffers rows, grouped by the columns that they set.
 pub(super) struct Batches<'b> {
     plan: &'b Plan,
     send: &'b mut dyn FnMut(Step) -> files::Result<()>,
-    make: fn(&Plan, Group) -> Step,
-    waiting: BTreeMap<Vec<usize>, Vec<Cell>>,
+    make_step: fn(&Plan, Group) -> Step,
+    pending: BTreeMap<Vec<usize>, Vec<Cell>>,
     bytes: usize,
     rows: usize,
 }
@@ -59,21 +59,22 @@ impl Group {
         self.cells.chunks(self.columns.len())
     }
 
-    /// Other rows with the same columns.
-    pub(super) fn with(&self, cells: Vec<Cell>) -> Self {
+    /// A group with the same columns and different rows.
+    pub(super) fn with_cells(&self, cells: Vec<Cell>) -> Self {
         let columns = self.columns.clone();
         Group { columns, cells }
     }
 
-    /// What the first row has for a column of the table.
+    /// The first row's value for the table column with index `at`.
     pub(super) fn first(&self, at: usize) -> Option<&Cell> {
         self.cells.get(self.columns.iter().position(|it| *it == at)?)
     }
 }
 
 impl<'b> Batches<'b> {
-    /// Sends the statements for rows of which no two have one key. Deletions come first, for they free values of unique indexes.
-    pub(super) fn all(
+    /// Emits the statements for `rows`, whose keys must be distinct. Deletions come first, because they free values in
+    /// unique indexes.
+    pub(super) fn emit_all(
         plan: &'b Plan,
         rows: &mut Rows,
         extent: Extent,
@@ -82,20 +83,20 @@ impl<'b> Batches<'b> {
         let mut batches = Batches {
             plan,
             send,
-            make: |plan, keys| Step::Delete(deletion(plan, &keys.columns, keys.cells)),
-            waiting: BTreeMap::new(),
+            make_step: |plan, keys| Step::Delete(deletion(plan, &keys.columns, keys.cells)),
+            pending: BTreeMap::new(),
             bytes: 0,
             rows: 0,
         };
         if extent == Extent::Changes {
-            // A key that does not fit its columns has no row there.
+            // A key that does not fit the key columns cannot exist in the table.
             rows.each(|row| match (!plan.is_row(row)).then(|| plan.key_cells(row.key)) {
                 Some(Ok(key)) => batches.push(plan.key.clone(), key),
                 _ => Ok(()),
             })?;
             batches.flush()?;
         }
-        batches.make = |plan, rows| Step::Upsert(upsert(plan, &rows), rows);
+        batches.make_step = |plan, rows| Step::Upsert(upsert(plan, &rows), rows);
         let mut written = WriteResult::default();
         rows.each(|row| match plan.cells(row, &mut written.notes)? {
             Some(cells) => batches.push_row(cells).map(|()| written.rows += 1),
@@ -105,11 +106,11 @@ impl<'b> Batches<'b> {
         batches.flush().map(|()| written)
     }
 
-    /// A column that a row has nothing for is not named if it has a default, and is NULL if not.
+    /// If a row has no value for a column, the column is omitted if it has a default, and set to NULL otherwise.
     fn push_row(&mut self, cells: Cells) -> files::Result<()> {
         let plan = self.plan;
         let is_named = |at: usize, cell: &Option<Cell>| {
-            plan.fed[at] && (cell.is_some() || plan.table.columns[at].default.is_none())
+            plan.written[at] && (cell.is_some() || plan.table.columns[at].default.is_none())
         };
         let named = cells.into_iter().enumerate().filter(|(at, cell)| is_named(*at, cell));
         let (columns, cells) = named.map(|(at, cell)| (at, cell.unwrap_or(Cell::Null))).unzip();
@@ -119,9 +120,9 @@ impl<'b> Batches<'b> {
     fn push(&mut self, columns: Vec<usize>, cells: Vec<Cell>) -> files::Result<()> {
         self.bytes += cells.iter().map(Cell::size).sum::<usize>();
         self.rows += 1;
-        self.waiting.entry(columns).or_default().extend(cells);
-        let most_rows = MAX_ROWS.min(MAX_CELLS / self.plan.fed.len());
-        match self.bytes >= MAX_BYTES || self.rows >= most_rows {
+        self.pending.entry(columns).or_default().extend(cells);
+        let max_rows = MAX_ROWS.min(MAX_CELLS / self.plan.written.len());
+        match self.bytes >= MAX_BYTES || self.rows >= max_rows {
             true => self.flush(),
             false => Ok(()),
         }
@@ -129,20 +130,20 @@ impl<'b> Batches<'b> {
 
     fn flush(&mut self) -> files::Result<()> {
         (self.bytes, self.rows) = (0, 0);
-        let mut waiting = std::mem::take(&mut self.waiting).into_iter();
-        waiting.try_for_each(|(columns, cells)| (self.send)((self.make)(self.plan, Group { columns, cells })))
+        let mut waiting = std::mem::take(&mut self.pending).into_iter();
+        waiting.try_for_each(|(columns, cells)| (self.send)((self.make_step)(self.plan, Group { columns, cells })))
     }
 }
 
 fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
-    let (rows, mut cells) = rows(plan, key, &cells, widest);
+    let (rows, mut cells) = row_source(plan, key, &cells, lookup_type);
     let rows = match plan.table.dialect {
         Dialect::MySql => rows.trim_start_matches("VALUES "),
         _ => &rows,
     };
-    let (table, names) = (&plan.table, names(plan, key));
+    let (table, names) = (&plan.table, column_list(plan, key));
     let mut sql = format!("DELETE FROM {} WHERE ({names}) IN ({rows})", table.sql);
-    // The first condition uses the index. The second keeps a deletion of `ana` from taking the row `Ana`.
+    // The first condition uses the index. The second prevents a deletion of `ana` from matching the row `Ana`.
     if key.iter().any(|at| is_collated(plan, *at)) {
         let exact = key.iter().map(|at| match is_collated(plan, *at) {
             true => table.dialect.bytewise(&table.quoted(*at)),
@@ -156,7 +157,7 @@ fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
     (sql, cells)
 }
 
-/// Whether a column may take different texts for equal.
+/// Whether the column's collation may treat different strings as equal.
 pub(super) fn is_collated(plan: &Plan, at: usize) -> bool {
     let column = &plan.table.columns[at];
     match plan.table.dialect {
@@ -165,7 +166,8 @@ pub(super) fn is_collated(plan: &Plan, at: usize) -> bool {
     }
 }
 
-/// What follows `ON CONFLICT` in PostgreSQL and SQLite. It fails if the row's key is equal only by a collation.
+/// The `ON CONFLICT` action for PostgreSQL and SQLite. It raises an error if the keys are equal only under the
+/// collation.
 fn key_guard(plan: &Plan, set: &str) -> String {
     let (table, marker) = (&plan.table, KEY_COLLISION[0]);
     let collated = plan.key.iter().filter(|at| is_collated(plan, **at));
@@ -181,7 +183,7 @@ fn key_guard(plan: &Plan, set: &str) -> String {
         .iter()
         .map(|it| format!("{} = {}", exact("theirs", it), exact("excluded", it)));
     let same = joined(same, " AND ");
-    // Neither can raise an error in an expression, other than by a conversion that fails.
+    // In both databases, an expression can raise an error only through a failing conversion.
     let failure = match table.dialect {
         Dialect::Postgres => format!("('{marker} ' || excluded.{first}::text)::boolean"),
         _ => format!("json_extract('{{}}', '{marker} ' || excluded.{first})"),
@@ -194,10 +196,11 @@ fn key_guard(plan: &Plan, set: &str) -> String {
 
 pub(super) fn upsert(plan: &Plan, group: &Group) -> Statement {
     let (table, columns) = (&plan.table, &group.columns);
-    let (rows, cells) = rows(plan, columns, &group.cells, |column| &column.declared);
+    let (rows, cells) = row_source(plan, columns, &group.cells, |column| &column.declared);
     let set = plan.assigned().map(|at| table.quoted(at));
     let otherwise = if table.dialect == Dialect::MySql {
-        // MySQL takes a row with the same in any unique index for the one that is meant. That has to fail, and a number too large does.
+        // MySQL updates a row that conflicts on any unique index, not just the key. If the keys differ, force an error
+        // with a numeric overflow.
         let key: Vec<_> = plan.key.iter().map(|at| table.quoted(*at)).collect();
         let same = key
             .iter()
@@ -215,18 +218,18 @@ pub(super) fn upsert(plan: &Plan, group: &Group) -> Statement {
         )
     } else {
         let (key, set) = (
-            names(plan, &plan.key),
+            column_list(plan, &plan.key),
             set.map(|name| format!("{name} = excluded.{name}")),
         );
         format!("ON CONFLICT ({key}) {}", key_guard(plan, &joined(set, ", ")))
     };
-    // A table of theirs that has the name of the new row needs another.
+    // Alias the target table, in case it is named `excluded`.
     let (alias, overriding) = match table.dialect {
         Dialect::Sqlite => (" AS theirs", ""),
         Dialect::Postgres => (" AS theirs", " OVERRIDING SYSTEM VALUE"),
         Dialect::MySql => ("", ""),
     };
-    let columns = names(plan, columns);
+    let columns = column_list(plan, columns);
     let abort = table.on_conflict();
     let sql = format!(
         "INSERT{abort} INTO {}{alias} ({columns}){overriding} {rows} {otherwise}",
@@ -235,23 +238,23 @@ pub(super) fn upsert(plan: &Plan, group: &Group) -> Statement {
     (sql, cells)
 }
 
-/// What gives these rows in a statement, and its parameters. PostgreSQL reads them as these types.
-fn rows(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
+/// Returns the SQL that produces these rows, and its parameters. PostgreSQL parses each column as `type_of` specifies.
+fn row_source(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
     if plan.table.dialect == Dialect::Postgres {
         return records(plan, columns, cells, type_of);
     }
-    let marks = columns.iter().map(|at| mark(plan, *at));
-    let row = format!("({})", joined(marks, ","));
+    let params = columns.iter().map(|at| placeholder(plan, *at));
+    let row = format!("({})", joined(params, ","));
     (
         format!("VALUES {}", vec![row; cells.len() / columns.len()].join(",")),
         cells.to_vec(),
     )
 }
 
-/// A parameter of MySQL or SQLite for a column.
-pub(super) fn mark(plan: &Plan, at: usize) -> String {
+/// The MySQL or SQLite parameter placeholder for a column.
+pub(super) fn placeholder(plan: &Plan, at: usize) -> String {
     match plan.table.columns[at].kind {
-        // MySQL would compare it with a text as floats are compared.
+        // Without the cast, MySQL would compare the decimal and the string parameter as floats.
         Kind::Decimal { scale, .. } if plan.key.contains(&at) => format!("CAST(? AS DECIMAL(65,{scale}))"),
         _ => "?".to_owned(),
     }
@@ -262,7 +265,7 @@ pub(super) fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: f
     let columns: Vec<_> = columns.iter().map(|at| &plan.table.columns[*at]).collect();
     let (mut selected, mut declared) = (Vec::new(), Vec::new());
     for (at, column) in columns.iter().enumerate() {
-        // JSON goes as a text, or the list would have to be fit for JSONB.
+        // Send JSON as a string, or the whole array would have to be valid JSONB.
         let (cast, sent) = match column.kind {
             Kind::Json => (format!("::{}", column.declared), "text"),
             _ => (String::new(), type_of(column)),
@@ -280,10 +283,10 @@ pub(super) fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: f
     (sql, vec![Cell::Text(format!("[{}]", joined(records, ",")))])
 }
 
-/// The type for a key that is sought: one that is too large for its column has no row, and is no error.
-fn widest(column: &Column) -> &str {
+/// The type for a key lookup. It is widened, so that an oversized key matches no row instead of causing an error.
+fn lookup_type(column: &Column) -> &str {
     match column.declared.split('(').next() {
-        _ if column.kind == Kind::Whole => "bigint",
+        _ if column.kind == Kind::Integer => "bigint",
         Some("character varying") if column.kind == Kind::Text => "varchar",
         Some("character") if column.kind == Kind::Text => "bpchar",
         _ => &column.declared,
@@ -293,14 +296,14 @@ fn widest(column: &Column) -> &str {
 fn literal(cell: &Cell, kind: Kind) -> String {
     match cell {
         Cell::Null => "null".to_owned(),
-        Cell::Whole(number) => number.to_string(),
+        Cell::Int(number) => number.to_string(),
         Cell::Float(float) => format!("{float:e}"),
         Cell::Text(json) if kind == Kind::Other => json.clone(),
         Cell::Text(text) => json_text(text),
         Cell::Bytes(bytes) => {
             let mut hex = String::from("\\x");
             for byte in bytes {
-                // A `String` takes all.
+                // Writing to a `String` cannot fail.
                 let _ = write!(hex, "{byte:02x}");
             }
             json_text(&hex)
@@ -308,7 +311,7 @@ fn literal(cell: &Cell, kind: Kind) -> String {
     }
 }
 
-fn names(plan: &Plan, columns: &[usize]) -> String {
+fn column_list(plan: &Plan, columns: &[usize]) -> String {
     joined(columns.iter().map(|at| plan.table.quoted(*at)), ", ")
 }
 

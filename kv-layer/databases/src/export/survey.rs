@@ -1,4 +1,4 @@
-//! Infers column types from the values of fields. Pure.
+//! Infers column types from field values. No I/O.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,7 +8,7 @@ use crate::catalog::Column;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::value::number::{self, Digits};
-use crate::value::{Loss, in_mysql_json, text_of, time};
+use crate::value::{Loss, mysql_json_loss, text_of, time};
 
 /// The type for JSON with numbers that MySQL's JSON type would round. The catalog finds it by its comment.
 pub(super) const MYSQL_EXACT_JSON: &str = "LONGTEXT COMMENT 'JSON'";
@@ -16,45 +16,42 @@ pub(super) const MYSQL_EXACT_JSON: &str = "LONGTEXT COMMENT 'JSON'";
 /// The common type of the values of a field.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum InferredType {
-    Nothing,
+    Unknown,
     Numbers(Numbers),
     Other(Kind),
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Numbers {
-    are_whole: bool,
-    pub(super) are_floats: bool,
-    /// The most digits before and behind the point.
+    all_integers: bool,
+    pub(super) all_fit_float: bool,
+    /// The maximum number of digits before and after the decimal point.
     pub(super) whole: u32,
     pub(super) scale: u32,
 }
 
-/// The fields that get columns, in the order in which they came.
-pub(super) struct Survey {
+/// The fields that get new columns, in order of first appearance.
+pub(super) struct NewColumns {
     dialect: Dialect,
     /// How many columns may be added.
-    room: usize,
+    capacity: usize,
     pub(super) fields: Vec<(String, InferredType)>,
-    places: HashMap<String, usize>,
-    identities: HashSet<String>,
-    /// The places of fields that need [`MYSQL_EXACT_JSON`] instead of JSON.
+    by_name: HashMap<String, usize>,
+    folded_names: HashSet<String>,
+    /// Indexes of the fields that need [`MYSQL_EXACT_JSON`] instead of JSON.
     long_numbers: HashSet<usize>,
 }
 
-impl Survey {
-    /// For a table that has these columns already.
+impl NewColumns {
+    /// `existing` lists the columns that the table already has.
     pub(super) fn new(dialect: Dialect, existing: &[Column]) -> Self {
         let taken = existing.iter().filter(|it| !columns::is_own(&it.name)).count();
-        Survey {
+        NewColumns {
             dialect,
-            room: dialect.most_columns().saturating_sub(taken),
+            capacity: dialect.max_columns().saturating_sub(taken),
             fields: Vec::new(),
-            places: HashMap::new(),
-            identities: existing
-                .iter()
-                .filter_map(|it| dialect.column_identity(&it.name))
-                .collect(),
+            by_name: HashMap::new(),
+            folded_names: existing.iter().filter_map(|it| dialect.folded_name(&it.name)).collect(),
             long_numbers: HashSet::new(),
         }
     }
@@ -70,37 +67,37 @@ impl Survey {
         })
     }
 
-    pub(super) fn note(&mut self, field: &Field<'_>) {
+    pub(super) fn observe(&mut self, field: &Field<'_>) {
         let Some(name) = field.name() else { return };
-        if let Some(at) = self.places.get(&*name).copied().or_else(|| self.add(&name)) {
+        if let Some(at) = self.by_name.get(&*name).copied().or_else(|| self.add(&name)) {
             let inferred = &mut self.fields[at].1;
-            *inferred = inferred.and(InferredType::of(field.value));
-            if self.dialect == Dialect::MySql && in_mysql_json(field.value) != Loss::None {
+            *inferred = inferred.merge(InferredType::of(field.value));
+            if self.dialect == Dialect::MySql && mysql_json_loss(field.value) != Loss::None {
                 self.long_numbers.insert(at);
             }
         }
     }
 
-    /// Gives a name a column, if it can have one.
+    /// Adds a column. Returns `None` if the name is invalid or taken, or the column limit is reached.
     pub(super) fn add(&mut self, name: &str) -> Option<usize> {
-        let at = Some(self.fields.len()).filter(|count| *count < self.room)?;
-        let identity = self.dialect.column_identity(name).filter(|it| !columns::is_own(it))?;
-        self.identities.insert(identity).then_some(())?;
-        self.places.insert(name.to_owned(), at);
-        self.fields.push((name.to_owned(), InferredType::Nothing));
+        let at = Some(self.fields.len()).filter(|count| *count < self.capacity)?;
+        let identity = self.dialect.folded_name(name).filter(|it| !columns::is_own(it))?;
+        self.folded_names.insert(identity).then_some(())?;
+        self.by_name.insert(name.to_owned(), at);
+        self.fields.push((name.to_owned(), InferredType::Unknown));
         Some(at)
     }
 }
 
 impl InferredType {
     pub(super) fn of(json: &str) -> Self {
-        match (json, Digits::of(json)) {
-            ("null", _) => InferredType::Nothing,
+        match (json, Digits::parse(json)) {
+            ("null", _) => InferredType::Unknown,
             ("true" | "false", _) => InferredType::Other(Kind::Bool),
             (_, Some(digits)) => InferredType::Numbers(Numbers {
-                are_whole: number::whole(json).is_some(),
-                are_floats: json.parse().is_ok_and(|float| digits.is(float)),
-                whole: digits.whole(),
+                all_integers: number::parse_int(json).is_some(),
+                all_fit_float: json.parse().is_ok_and(|float| digits.matches_float(float)),
+                whole: digits.integer_digits(),
                 scale: digits.scale(),
             }),
             _ if json.starts_with('"') => {
@@ -111,19 +108,24 @@ impl InferredType {
         }
     }
 
-    pub(super) fn and(self, other: Self) -> Self {
-        let is_text = |kind| matches!(kind, Kind::Text | Kind::Date | Kind::Instant(_) | Kind::Local(_));
+    pub(super) fn merge(self, other: Self) -> Self {
+        let is_text = |kind| {
+            matches!(
+                kind,
+                Kind::Text | Kind::Date | Kind::TimestampTz(_) | Kind::Timestamp(_)
+            )
+        };
         match (self, other) {
-            (InferredType::Nothing, inferred) | (inferred, InferredType::Nothing) => inferred,
+            (InferredType::Unknown, inferred) | (inferred, InferredType::Unknown) => inferred,
             (InferredType::Numbers(one), InferredType::Numbers(other)) => InferredType::Numbers(Numbers {
-                are_whole: one.are_whole && other.are_whole,
-                are_floats: one.are_floats && other.are_floats,
+                all_integers: one.all_integers && other.all_integers,
+                all_fit_float: one.all_fit_float && other.all_fit_float,
                 whole: one.whole.max(other.whole),
                 scale: one.scale.max(other.scale),
             }),
             (InferredType::Other(one), InferredType::Other(other)) => InferredType::Other(match (one, other) {
-                (Kind::Instant(one), Kind::Instant(other)) => Kind::Instant(one.max(other)),
-                (Kind::Local(one), Kind::Local(other)) => Kind::Local(one.max(other)),
+                (Kind::TimestampTz(one), Kind::TimestampTz(other)) => Kind::TimestampTz(one.max(other)),
+                (Kind::Timestamp(one), Kind::Timestamp(other)) => Kind::Timestamp(one.max(other)),
                 _ if one == other => one,
                 _ if is_text(one) && is_text(other) => Kind::Text,
                 _ => Kind::Json,
@@ -134,9 +136,9 @@ impl InferredType {
 
     pub(super) fn kind(self) -> Kind {
         match self {
-            InferredType::Nothing => Kind::Text,
-            InferredType::Numbers(numbers) if numbers.are_whole => Kind::Whole,
-            InferredType::Numbers(numbers) if numbers.are_floats => Kind::Float,
+            InferredType::Unknown => Kind::Text,
+            InferredType::Numbers(numbers) if numbers.all_integers => Kind::Integer,
+            InferredType::Numbers(numbers) if numbers.all_fit_float => Kind::Float,
             InferredType::Numbers(Numbers { whole, scale, .. }) => Kind::Decimal { whole, scale },
             InferredType::Other(kind) => kind,
         }

@@ -1,7 +1,8 @@
 //! Empties a table for `--replace`, inside the export's transaction.
 //!
-//! Invariant: no row of another table is deleted, and none is changed by a foreign key. The catalog shows foreign keys; what triggers,
-//! rules and inheritance do is measured. After an error the transaction is rolled back.
+//! Invariant: no row of another table is deleted, or changed by a foreign key. Foreign keys are found in the catalog;
+//! the effects of triggers, rules and inheritance are detected with row counters. After an error the transaction is
+//! rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,21 +25,21 @@ const POSTGRES_LOCKED: &str =
     "AND oid IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock')";
 /// The tables that a trigger could delete from, each with the table that stores its rows: for a full-text table or an R-tree, a shadow
 /// table. A full-text index with external or no content stores no rows.
-const SQLITE_OTHERS: &str = "SELECT iif(type = 'shadow', substr(name, 1, length(name) - iif(name GLOB '*_rowid', 6, 8)), name), name \
+const SQLITE_OTHER_TABLES: &str = "SELECT iif(type = 'shadow', substr(name, 1, length(name) - iif(name GLOB '*_rowid', 6, 8)), name), name \
     FROM pragma_table_list WHERE schema = 'main' \
     AND (type = 'table' OR type = 'shadow' AND (name GLOB '*_content' OR name GLOB '*_rowid')) \
     AND name <> ?1 COLLATE NOCASE AND EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE)";
 const MYSQL_COUNTERS: &str =
     "SHOW SESSION STATUS WHERE variable_name IN ('Handler_delete', 'Handler_update', 'Handler_write')";
 /// Visible reasons for REPLACE to delete a row instead of updating it.
-const MYSQL_REASONS: &str = "SELECT 'yes' FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = ? \
+const MYSQL_DELETE_REASONS: &str = "SELECT 'yes' FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = ? \
     AND non_unique = 0 HAVING COUNT(DISTINCT index_name) > 1 \
     UNION ALL SELECT 'yes' FROM information_schema.referential_constraints \
     WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? \
     UNION ALL SELECT 'yes' FROM information_schema.triggers \
     WHERE event_object_schema = DATABASE() AND event_object_table = ? AND event_manipulation = 'DELETE'";
 
-/// Rows that were written. Only the difference between two readings has a meaning.
+/// Cumulative counts of written rows. Only the difference between two readings is meaningful.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Counters {
     deleted: i64,
@@ -46,44 +47,50 @@ struct Counters {
     inserted: i64,
 }
 
-/// Deletes all rows. Returns what the user should know.
-pub(super) async fn empty(session: &mut Session, target: &TableAddress, table: &Table) -> Result<BTreeSet<String>> {
+/// Deletes all rows. Returns warnings for the user.
+pub(super) async fn delete_all(
+    session: &mut Session,
+    target: &TableAddress,
+    table: &Table,
+) -> Result<BTreeSet<String>> {
     let dependents = catalog::dependents(session, target).await?;
     if !dependents.is_empty() {
         let dependents = listed(&dependents);
-        return Err(refusal(&format!(
+        return Err(side_effect_error(&format!(
             "would delete or change rows of {dependents} through a foreign key"
         )));
     }
     let notes = match session.dialect {
-        Dialect::MySql => empty_mysql(session, target, table).await?,
-        _ => empty_measured(session, target).await?,
+        Dialect::MySql => delete_all_mysql(session, target, table).await?,
+        _ => delete_all_checked(session, target).await?,
     };
     // MySQL's triggers cannot skip a deletion.
     match session.dialect == Dialect::MySql || !table.has_rows(session).await? {
         true => Ok(notes),
-        false => Err(refusal(
+        false => Err(side_effect_error(
             "leaves rows behind because of a trigger, a rule or another writer",
         )),
     }
 }
 
-async fn empty_measured(session: &mut Session, target: &TableAddress) -> Result<BTreeSet<String>> {
-    let before = of_other_tables(session, target).await?;
+async fn delete_all_checked(session: &mut Session, target: &TableAddress) -> Result<BTreeSet<String>> {
+    let before = other_table_counters(session, target).await?;
     let files = data_files(session, target, "").await?;
     session.command(&format!("DELETE FROM {}", target.sql())).await?;
     for (name, file) in data_files(session, target, POSTGRES_LOCKED).await? {
         if files.get(&name).is_some_and(|before| *before != file) {
             let name = listed([name]);
-            return Err(refusal(&format!("would truncate {name} through a trigger or a rule")));
+            return Err(side_effect_error(&format!(
+                "would truncate {name} through a trigger or a rule"
+            )));
         }
     }
     let mut notes = BTreeSet::new();
-    for (name, after) in of_other_tables(session, target).await? {
+    for (name, after) in other_table_counters(session, target).await? {
         let written = after.since(before.get(&name).copied().unwrap_or_default());
         let name = listed([name]);
         if written.deleted > 0 {
-            return Err(refusal(&format!(
+            return Err(side_effect_error(&format!(
                 "would delete rows of {name} through a trigger, a rule or inheritance"
             )));
         }
@@ -102,29 +109,35 @@ async fn data_files(session: &mut Session, target: &TableAddress, filter: &str) 
         return Ok(BTreeMap::new());
     }
     let sql = format!("{POSTGRES_STORAGE} {POSTGRES_FILES} {filter}");
-    let rows = session.ask(&sql, &[catalog::parameter(target)]).await?;
-    let file = |row: &Vec<Cell>| Some((row.first()?.text().to_owned(), row.get(1)?.whole()));
+    let rows = session.query(&sql, &[catalog::name_param(target)]).await?;
+    let file = |row: &Vec<Cell>| Some((row.first()?.text().to_owned(), row.get(1)?.as_int()));
     Ok(rows.iter().filter_map(file).collect())
 }
 
-async fn of_other_tables(session: &mut Session, target: &TableAddress) -> Result<BTreeMap<String, Counters>> {
-    let (name, mut tables) = ([catalog::parameter(target)], BTreeMap::new());
+async fn other_table_counters(session: &mut Session, target: &TableAddress) -> Result<BTreeMap<String, Counters>> {
+    let (name, mut tables) = ([catalog::name_param(target)], BTreeMap::new());
     if session.dialect == Dialect::Postgres {
         for row in session
-            .ask(&format!("{POSTGRES_STORAGE} {POSTGRES_COUNTERS}"), &name)
+            .query(&format!("{POSTGRES_STORAGE} {POSTGRES_COUNTERS}"), &name)
             .await?
         {
             if let [name, deleted, updated] = &row[..] {
                 let counters: &mut Counters = tables.entry(name.text().to_owned()).or_default();
-                (counters.deleted, counters.updated) = (deleted.whole(), updated.whole());
+                (counters.deleted, counters.updated) = (deleted.as_int(), updated.as_int());
             }
         }
         return Ok(tables);
     }
-    for row in session.ask(SQLITE_OTHERS, &name).await? {
+    for row in session.query(SQLITE_OTHER_TABLES, &name).await? {
         let [name, storage] = &row[..] else { continue };
         let count = format!("SELECT count(*) FROM {}", session.dialect.quote(storage.text()));
-        let count: i64 = session.ask(&count, &[]).await?.iter().flatten().map(Cell::whole).sum();
+        let count: i64 = session
+            .query(&count, &[])
+            .await?
+            .iter()
+            .flatten()
+            .map(Cell::as_int)
+            .sum();
         tables.entry(name.text().to_owned()).or_default().deleted = -count;
     }
     Ok(tables)
@@ -132,12 +145,12 @@ async fn of_other_tables(session: &mut Session, target: &TableAddress) -> Result
 
 /// MySQL's catalog hides the foreign keys of tables that the user has no privilege on, and InnoDB does not count what they delete.
 /// But REPLACE updates a row in place only if no foreign key references its table, so a trial in a savepoint finds them.
-async fn empty_mysql(session: &mut Session, target: &TableAddress, table: &Table) -> Result<BTreeSet<String>> {
+async fn delete_all_mysql(session: &mut Session, target: &TableAddress, table: &Table) -> Result<BTreeSet<String>> {
     let (name, delete) = (&table.sql, format!("DELETE FROM {}", table.sql));
     let stored = (0..table.columns.len()).filter(|at| !table.columns[*at].is_computed);
     let columns = stored.map(|at| table.quoted(at)).collect::<Vec<_>>().join(", ");
     let replace = format!("REPLACE INTO {name} ({columns}) SELECT {columns} FROM {name} LIMIT 1");
-    let (is_unreferenced, has_deleted) = match trial(session, &replace).await {
+    let (is_unreferenced, has_deleted) = match dry_run(session, &replace).await {
         Ok((rows, written)) => (
             rows == 0 || (written.deleted == 0 && written.updated > 0),
             written.deleted > 0,
@@ -151,23 +164,23 @@ async fn empty_mysql(session: &mut Session, target: &TableAddress, table: &Table
         return session.command(&delete).await.map(|()| notes);
     }
     // This also fails if a foreign key restricts the deletion.
-    let (rows, written) = trial(session, &delete).await?;
+    let (rows, written) = dry_run(session, &delete).await?;
     if written.deleted > rows {
-        return Err(refusal(
+        return Err(side_effect_error(
             "would delete rows of other tables through a trigger or a foreign key that this user cannot see",
         ));
     }
-    let reasons = vec![catalog::parameter(target); 3];
+    let reasons = vec![catalog::name_param(target); 3];
     let has_trigger = written.updated + written.inserted > 0;
-    if has_deleted && !has_trigger && session.ask(MYSQL_REASONS, &reasons).await?.is_empty() {
-        return Err(refusal(
+    if has_deleted && !has_trigger && session.query(MYSQL_DELETE_REASONS, &reasons).await?.is_empty() {
+        return Err(side_effect_error(
             "could delete or change rows of other tables through a trigger or a foreign key that this user cannot see",
         ));
     }
     if written.updated > 0 {
         notes.insert("emptying the table updated rows of other tables through a trigger".to_owned());
     }
-    // The trial was inconclusive, so no hidden foreign key may act.
+    // The trial was inconclusive, so disable foreign keys to prevent hidden cascades.
     let unchecked = format!("SET foreign_key_checks = 0; {delete}; SET foreign_key_checks = 1");
     session.command(&unchecked).await?;
     let kept = "if a table that this user cannot see references this one, it keeps all its rows, including those whose parent row was deleted";
@@ -176,23 +189,23 @@ async fn empty_mysql(session: &mut Session, target: &TableAddress, table: &Table
 }
 
 /// Runs a statement in MySQL and rolls it back. Returns its affected rows, and what it wrote in all tables.
-async fn trial(session: &mut Session, sql: &str) -> Result<(i64, Counters)> {
+async fn dry_run(session: &mut Session, sql: &str) -> Result<(i64, Counters)> {
     session.command("SAVEPOINT weir_trial").await?;
-    let before = of_mysql_session(session).await?;
-    let rows = match session.change(sql, &[]).await {
+    let before = mysql_counters(session).await?;
+    let rows = match session.execute(sql, &[]).await {
         Err(error @ Error::Away(_)) => return Err(error),
         rows => rows,
     };
-    let written = of_mysql_session(session).await?.since(before);
+    let written = mysql_counters(session).await?.since(before);
     session.command("ROLLBACK TO SAVEPOINT weir_trial").await?;
     Ok((rows?.cast_signed(), written))
 }
 
-async fn of_mysql_session(session: &mut Session) -> Result<Counters> {
-    let rows = session.ask(MYSQL_COUNTERS, &[]).await?;
+async fn mysql_counters(session: &mut Session) -> Result<Counters> {
+    let rows = session.query(MYSQL_COUNTERS, &[]).await?;
     let value = |name: &str| {
         let row = rows.iter().find(|row| row.first().is_some_and(|it| it.text() == name));
-        row.and_then(|row| row.get(1)).map_or(0, Cell::whole)
+        row.and_then(|row| row.get(1)).map_or(0, Cell::as_int)
     };
     Ok(Counters {
         deleted: value("Handler_delete"),
@@ -211,7 +224,7 @@ impl Counters {
     }
 }
 
-fn refusal(effect: &str) -> Error {
+fn side_effect_error(effect: &str) -> Error {
     Error::Wrong(format!(
         "emptying the table {effect}: omit --replace, or empty it yourself"
     ))

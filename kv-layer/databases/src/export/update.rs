@@ -1,7 +1,7 @@
-//! UPDATE statements for rows that exist. PostgreSQL gets one for many rows, the others one per row.
+//! UPDATE statements for existing rows: one per batch in PostgreSQL, and one per row in MySQL and SQLite.
 
 use super::plan::Plan;
-use super::statement::{Group, Statement, is_collated, joined, mark, records};
+use super::statement::{Group, Statement, is_collated, joined, placeholder, records};
 use crate::Result;
 use crate::dialect::Dialect;
 use crate::session::Session;
@@ -10,15 +10,15 @@ use crate::value::Cell;
 /// What an UPDATE does with the columns of a [`Group`] that are not in the key.
 #[derive(Clone, Copy)]
 pub(super) enum Assign {
-    /// Sets them, and resets the plan's other columns to their defaults, as an upsert does.
+    /// Sets the group's columns, and resets the plan's other columns to their defaults, as an upsert does.
     Row,
-    /// Sets only them.
+    /// Sets only the group's columns.
     Named,
-    /// The same, but a row counts as missing if it already has the last column's value.
+    /// Like `Named`, but does not match a row whose last column already has the new value.
     IfDifferent,
 }
 
-/// Updates the rows that have exactly these keys. Returns the others.
+/// Updates the rows that have exactly these keys. Returns the rows that did not match.
 pub(super) async fn update(session: &mut Session, plan: &Plan, group: &Group, assign: Assign) -> Result<Group> {
     let mut found = vec![false; group.rows().len()];
     let (sql, parameters) = statement(plan, group, assign);
@@ -26,29 +26,29 @@ pub(super) async fn update(session: &mut Session, plan: &Plan, group: &Group, as
         let (given, cells): Statement = records(plan, &group.columns, &group.cells, |column| &column.declared);
         let given = format!("WITH weir_given AS (SELECT *, row_number() OVER () - 1 AS place FROM ({given}) numbered)");
         let sql = format!("{given} {sql} RETURNING weir_given.place::text");
-        for place in session.ask(&sql, &cells).await?.iter().flatten() {
-            if let Some(found) = found.get_mut(place.whole() as usize) {
+        for index in session.query(&sql, &cells).await?.iter().flatten() {
+            if let Some(found) = found.get_mut(index.as_int() as usize) {
                 *found = true;
             }
         }
     } else {
         for (found, row) in found.iter_mut().zip(group.rows()) {
-            let cells: Vec<Cell> = parameters.iter().map(|place| row[*place].clone()).collect();
-            *found = session.change(&sql, &cells).await? > 0;
+            let cells: Vec<Cell> = parameters.iter().map(|index| row[*index].clone()).collect();
+            *found = session.execute(&sql, &cells).await? > 0;
         }
     }
     let missing = group.rows().zip(found).filter(|(_, found)| !found);
-    Ok(group.with(missing.flat_map(|(row, _)| row.to_vec()).collect()))
+    Ok(group.with_cells(missing.flat_map(|(row, _)| row.to_vec()).collect()))
 }
 
-/// The statement, and for each of its parameters the place in a row of the group.
+/// Returns the SQL, and for each parameter its index within a row of the group.
 fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>) {
     let (table, dialect, mut parameters) = (&plan.table, plan.table.dialect, Vec::new());
-    let mut given = |place: usize| {
-        parameters.push(place);
+    let mut given = |index: usize| {
+        parameters.push(index);
         match dialect {
-            Dialect::Postgres => format!("weir_given.c{place}"),
-            _ => mark(plan, group.columns[place]),
+            Dialect::Postgres => format!("weir_given.c{index}"),
+            _ => placeholder(plan, group.columns[index]),
         }
     };
     // MySQL allows no alias under LOCK TABLES.
@@ -62,9 +62,9 @@ fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>)
     let (key, values): (Vec<_>, Vec<_>) = named.partition(|(_, at)| plan.key.contains(at));
 
     let mut set = Vec::new();
-    for (place, at) in values {
-        if !table.columns[at].is_fixed {
-            set.push((at, given(place)));
+    for (index, at) in values {
+        if !table.columns[at].is_immutable {
+            set.push((at, given(index)));
         }
     }
     if matches!(assign, Assign::Row) {
@@ -73,21 +73,21 @@ fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>)
     }
     if set.is_empty() {
         // The rows have only keys, and an UPDATE needs an assignment.
-        let writable = table.columns.iter().position(|it| !it.is_fixed && !it.is_computed);
+        let writable = table.columns.iter().position(|it| !it.is_immutable && !it.is_computed);
         set.extend(writable.map(|at| (at, stored(at))));
     }
 
     let mut conditions = Vec::new();
-    for (place, at) in key {
+    for (index, at) in key {
         // The first condition uses the index. The second keeps `ana` from updating the row `Ana`.
-        conditions.push(format!("{} = {}", stored(at), given(place)));
+        conditions.push(format!("{} = {}", stored(at), given(index)));
         if is_collated(plan, at) {
-            let (stored, given) = (dialect.bytewise(&stored(at)), dialect.bytewise(&given(place)));
+            let (stored, given) = (dialect.bytewise(&stored(at)), dialect.bytewise(&given(index)));
             conditions.push(format!("{stored} = {given}"));
         }
     }
-    if let Some(place) = compared {
-        let (stored, given) = (stored(group.columns[place]), given(place));
+    if let Some(index) = compared {
+        let (stored, given) = (stored(group.columns[index]), given(index));
         conditions.push(match dialect {
             Dialect::MySql => format!("NOT ({stored} <=> {given})"),
             _ => format!("{stored} IS DISTINCT FROM {given}"),

@@ -15,22 +15,23 @@ use super::placeholder::{CANDIDATES, candidate};
 use super::plan::Plan;
 use super::statement::{self, Batches, Group, Statement, Step};
 use super::update::{Assign, update};
-use super::{Extent, WriteResult, joined};
+use super::{Extent, WriteResult, unwrap_join};
 use crate::dialect::Dialect;
 use crate::error::Violation;
 use crate::session::Session;
 use crate::value::{Cell, text_of, to_json};
 use crate::{Error, Result, TableAddress, catalog};
 
-/// Statements that are made ahead of the one that runs.
-const WAITING: usize = 2;
-/// A rejected statement is split into this many.
-const PIECES: usize = 32;
-/// Blocked rows wait in memory.
+/// Number of statements that are built ahead of the one being executed.
+const QUEUE_DEPTH: usize = 2;
+/// A rejected statement is split into this many smaller ones.
+const SPLIT_FACTOR: usize = 32;
+/// Memory limit for blocked rows.
 const MAX_BLOCKED_BYTES: usize = 1 << 30;
-/// Up to this many rows are retried for as long as one advances. More are parked early, or a long chain would take quadratic time.
-const MAX_PATIENT_ROWS: usize = 64;
-/// Consecutive passes without a written row, after which the duplicate is real.
+/// Up to this many blocked rows are retried without parking while any makes progress. More are parked early, because a
+/// long chain would take quadratic time.
+const MAX_UNPARKED_ROWS: usize = 64;
+/// After this many consecutive passes without progress, the duplicate is reported as an error.
 const MAX_IDLE_PASSES: usize = 4;
 /// Consecutive rejected candidates, after which a column is no longer parked.
 const MAX_REJECTIONS: usize = 10 * CANDIDATES;
@@ -43,27 +44,28 @@ struct Writer<'w> {
     plan: &'w Plan,
     /// Whether the savepoint for the next attempt exists.
     has_savepoint: bool,
-    /// An upsert checks its row as if it were new, which fails if the table requires columns that the rows lack.
+    /// Whether to try UPDATE before INSERT. An upsert validates its row as a new one, which fails if the table requires
+    /// columns that the row lacks.
     updates_first: bool,
-    has_met_duplicate: bool,
-    /// One row each, with the reason.
+    saw_duplicate: bool,
+    /// Single-row groups, each with the error that blocked it.
     blocked: Vec<(Group, Error)>,
     blocked_bytes: usize,
     random: StdRng,
 }
 
-/// A column that parking may change.
-struct Parking {
+/// A column that can be given a temporary value to break a cycle.
+struct ParkingColumn {
     at: usize,
-    /// Rows that reference it would follow it to NULL, and never come back.
+    /// Whether a foreign key cascades updates. Referencing rows would then follow a temporary NULL and lose their link.
     cascades: bool,
-    /// The candidate that was accepted last.
+    /// The candidate to try first: the one that was last accepted.
     first: usize,
     rejections: usize,
 }
 
-/// Runs the statements for some rows, which another thread makes meanwhile.
-pub(super) async fn fill(
+/// Writes the rows. Another thread builds the statements while they are executed.
+pub(super) async fn write_rows(
     session: &mut Session,
     target: &TableAddress,
     plan: &Plan,
@@ -72,11 +74,11 @@ pub(super) async fn fill(
 ) -> Result<WriteResult> {
     // In an empty table no row is updated, so every rejection is final.
     let has_rows = extent == Extent::Changes || plan.table.has_rows(session).await?;
-    let (sender, mut steps) = mpsc::channel(WAITING);
+    let (sender, mut steps) = mpsc::channel(QUEUE_DEPTH);
     let own_plan = plan.clone();
-    let made = tokio::task::spawn_blocking(move || {
+    let builder = tokio::task::spawn_blocking(move || {
         let ended = |_| files::Error::File("the database write failed".to_owned());
-        Batches::all(&own_plan, &mut rows, extent, &mut |it| {
+        Batches::emit_all(&own_plan, &mut rows, extent, &mut |it| {
             sender.blocking_send(it).map_err(ended)
         })
     });
@@ -85,7 +87,7 @@ pub(super) async fn fill(
         plan,
         has_savepoint: false,
         updates_first: false,
-        has_met_duplicate: false,
+        saw_duplicate: false,
         blocked: Vec::new(),
         blocked_bytes: 0,
         random: StdRng::seed_from_u64(0),
@@ -102,7 +104,7 @@ pub(super) async fn fill(
             }
         }
     }
-    let written = joined(made.await)?;
+    let written = unwrap_join(builder.await)?;
     writer.unblock(target).await.map(|()| written)
 }
 
@@ -117,8 +119,8 @@ impl Writer<'_> {
             if rows.rows().len() > 1 {
                 let pieces = rows
                     .cells
-                    .chunks(rows.rows().len().div_ceil(PIECES) * rows.columns.len());
-                groups.extend(pieces.rev().map(|cells| rows.with(cells.to_vec())));
+                    .chunks(rows.rows().len().div_ceil(SPLIT_FACTOR) * rows.columns.len());
+                groups.extend(pieces.rev().map(|cells| rows.with_cells(cells.to_vec())));
                 continue;
             }
             self.blocked_bytes += rows.cells.iter().map(Cell::size).sum::<usize>() + reason.to_string().len();
@@ -157,7 +159,7 @@ impl Writer<'_> {
             if idle_passes > MAX_IDLE_PASSES {
                 return Err(self.failure(columns.iter().any(|it| it.rejections >= CANDIDATES)));
             }
-            parks = written == 0 || (!parks && self.blocked.len() > MAX_PATIENT_ROWS.max(4 * written));
+            parks = written == 0 || (!parks && self.blocked.len() > MAX_UNPARKED_ROWS.max(4 * written));
         }
         Ok(())
     }
@@ -176,26 +178,26 @@ impl Writer<'_> {
                 }
             };
             let Err(error) = outcome else {
-                return self.keep().await.map(|()| None);
+                return self.advance_savepoint().await.map(|()| None);
             };
             match error.violation() {
                 Some(Violation::NotNull | Violation::Check) if !self.updates_first => {
-                    self.undo().await?;
+                    self.rollback().await?;
                     self.updates_first = true;
                 }
-                Some(Violation::Unique) if !self.has_met_duplicate && self.session.dialect == Dialect::Postgres => {
-                    self.undo().await?;
+                Some(Violation::Unique) if !self.saw_duplicate && self.session.dialect == Dialect::Postgres => {
+                    self.rollback().await?;
                     self.session.command("SET CONSTRAINTS ALL DEFERRED").await?;
-                    self.keep().await?;
-                    self.has_met_duplicate = true;
+                    self.advance_savepoint().await?;
+                    self.saw_duplicate = true;
                 }
                 Some(Violation::Unique) => {
-                    self.has_met_duplicate = true;
-                    return self.undo().await.map(|()| Some(error));
+                    self.saw_duplicate = true;
+                    return self.rollback().await.map(|()| Some(error));
                 }
                 // The row that it references may be blocked, or be inserted after the updates.
-                Some(Violation::ForeignKey) if self.has_met_duplicate || self.updates_first => {
-                    return self.undo().await.map(|()| Some(error));
+                Some(Violation::ForeignKey) if self.saw_duplicate || self.updates_first => {
+                    return self.rollback().await.map(|()| Some(error));
                 }
                 _ => return Err(error),
             }
@@ -210,8 +212,9 @@ impl Writer<'_> {
         }
     }
 
-    /// Frees the value that a row has in a column, if the row is going to change it and the database accepts a temporary one.
-    async fn park(&mut self, row: &Group, column: &mut Parking) -> Result<()> {
+    /// Frees a row's current value in a column by assigning a temporary one, if the value is about to change and the
+    /// database accepts a candidate.
+    async fn park(&mut self, row: &Group, column: &mut ParkingColumn) -> Result<()> {
         let (plan, at) = (self.plan, column.at);
         // The default that a row gets instead of a missing field is unknown here, so only NULL can stand in for it.
         let Some(wanted) = row.first(at).or((!column.cascades).then_some(&Cell::Null)) else {
@@ -220,9 +223,9 @@ impl Writer<'_> {
         if column.rejections >= MAX_REJECTIONS {
             return Ok(());
         }
-        // A trial with the real value tells whether the row exists and has another one.
+        // Assigning the final value, then rolling back, shows whether the row exists with a different value.
         let is_changing = self.assign(row, at, wanted.clone()).await? != Some(false);
-        self.undo().await?;
+        self.rollback().await?;
         for attempt in (column.first..CANDIDATES)
             .chain(0..column.first)
             .filter(|_| is_changing)
@@ -234,15 +237,15 @@ impl Writer<'_> {
             };
             if is_usable && self.assign(row, at, temporary).await? == Some(true) {
                 (column.first, column.rejections) = (attempt, 0);
-                return self.keep().await;
+                return self.advance_savepoint().await;
             }
             column.rejections += 1;
-            self.undo().await?;
+            self.rollback().await?;
         }
         Ok(())
     }
 
-    /// Sets one column of a row. Returns whether that has changed it; nothing if the database has rejected the value.
+    /// Sets one column of a row. Returns whether the row changed, or `None` if the database rejected the value.
     async fn assign(&mut self, row: &Group, at: usize, value: Cell) -> Result<Option<bool>> {
         let key = self.plan.key.iter().filter_map(|at| row.first(*at).cloned());
         let assigned = Group {
@@ -256,8 +259,9 @@ impl Writer<'_> {
         }
     }
 
-    /// The written columns of unique indexes; all written columns if an index is computed from unknown ones.
-    async fn parking_columns(&mut self, target: &TableAddress) -> Result<Vec<Parking>> {
+    /// Returns the written columns that are in unique indexes, or all written columns if an index uses an expression or
+    /// generated column.
+    async fn parking_columns(&mut self, target: &TableAddress) -> Result<Vec<ParkingColumn>> {
         let table = &self.plan.table;
         let unique = catalog::unique_columns(self.session, target).await?;
         let cascading = catalog::cascading_columns(self.session, target).await?;
@@ -268,7 +272,7 @@ impl Writer<'_> {
             .plan
             .assigned()
             .filter(|at| is_opaque || unique.contains(&table.columns[*at].name));
-        let parking = |at: usize| Parking {
+        let parking = |at: usize| ParkingColumn {
             at,
             cascades: cascading.contains(&table.columns[at].name),
             first: 0,
@@ -294,27 +298,27 @@ impl Writer<'_> {
 
     async fn run(&mut self, (sql, cells): Statement) -> Result<()> {
         self.session
-            .change(&sql, &cells)
+            .execute(&sql, &cells)
             .await
             .map(drop)
             .map_err(|problem| match problem {
-                Error::Wrong(said) if said.contains(statement::MET_ANOTHER) => Violation::Unique.error(&format!(
-                    "a row with another key has the same value in a unique index, or {SAME_KEY}"
-                )),
-                Error::Wrong(said) if statement::KEY_COLLISION.iter().any(|it| said.contains(it)) => {
+                Error::Wrong(message) if message.contains(statement::MYSQL_OTHER_KEY) => Violation::Unique.error(
+                    &format!("a row with another key has the same value in a unique index, or {SAME_KEY}"),
+                ),
+                Error::Wrong(message) if statement::KEY_COLLISION.iter().any(|it| message.contains(it)) => {
                     Error::Wrong(SAME_KEY.to_owned())
                 }
                 other => other,
             })
     }
 
-    async fn keep(&mut self) -> Result<()> {
+    async fn advance_savepoint(&mut self) -> Result<()> {
         self.session
             .command("RELEASE SAVEPOINT weir_rows; SAVEPOINT weir_rows")
             .await
     }
 
-    async fn undo(&mut self) -> Result<()> {
+    async fn rollback(&mut self) -> Result<()> {
         self.session.command("ROLLBACK TO SAVEPOINT weir_rows").await
     }
 }

@@ -1,4 +1,4 @@
-//! Rows out of a table of theirs. Nothing is ever written there.
+//! Reads rows from an external table. Never writes to the database.
 
 mod difference;
 mod object;
@@ -15,44 +15,44 @@ use crate::session::{Access, Session};
 use crate::value::Cell;
 use crate::{Error, Result, TableAddress};
 pub use difference::{changed, count_missing};
-pub(crate) use query::selected;
+pub(crate) use query::select_expr;
 pub use watermarks::{PollRange, Watermark, Watermarks};
 
-/// A table or view of theirs that is read. After an error it is of no more use.
+/// A reader for an external table or view. It must not be reused after an error.
 pub struct Source {
     session: Session,
     origin: TableAddress,
 }
 
 impl Source {
-    /// Connects.
+    /// Connects to the database.
     pub async fn open(origin: &TableAddress) -> Result<Self> {
         let session = Session::open(&origin.address, Access::Read).await?;
         let origin = origin.clone();
         Ok(Source { session, origin })
     }
 
-    /// Reads and checks all rows, as they are at one moment.
-    pub async fn read(&mut self, reading: ImportOptions) -> Result<Read> {
+    /// Reads and validates all rows from one consistent snapshot.
+    pub async fn read(&mut self, options: ImportOptions) -> Result<Read> {
         let table = self.describe().await?;
-        self.select(&table, "", &[], reading).await
+        self.select(&table, "", &[], options).await
     }
 
-    /// The same for those within reach by a column; and how far that column was before they were read.
+    /// Reads the rows whose `column` is in `range`. Also returns the column's highest value from before the read.
     pub async fn poll(
         &mut self,
         column: &str,
-        reach: &PollRange,
-        reading: ImportOptions,
+        range: &PollRange,
+        options: ImportOptions,
     ) -> Result<(Option<Watermark>, Read)> {
         let table = self.describe().await?;
-        let at = table.named(column, "--changed")?;
-        let highest = self.session.ask(&query::highest(&table, at)?, &[]).await?;
+        let at = table.require_column(column, "--changed")?;
+        let highest = self.session.query(&query::select_max(&table, at)?, &[]).await?;
         let highest = highest.into_iter().flatten().find(|cell| *cell != Cell::Null);
-        let (filter, cells) = query::within(&table, at, reach);
+        let (filter, cells) = query::range_filter(&table, at, range);
         Ok((
             highest.map(Watermark),
-            self.select(&table, &filter, &cells, reading).await?,
+            self.select(&table, &filter, &cells, options).await?,
         ))
     }
 
@@ -68,18 +68,18 @@ impl Source {
         table: &Table,
         filter: &str,
         cells: &[Cell],
-        mut reading: ImportOptions,
+        mut options: ImportOptions,
     ) -> Result<Read> {
-        let key = table.key(&reading.keys)?;
-        complete(&mut reading, table, &key);
-        let limit = record_limit(&reading);
-        let sql = format!("{} {filter}", query::all(table, &key, limit.bytes()));
-        let (mut importer, mut number) = (Importer::new(&reading)?, 0);
+        let key = table.key(&options.keys)?;
+        fill_options(&mut options, table, &key);
+        let limit = record_limit(&options);
+        let sql = format!("{} {filter}", query::select_all(table, &key, limit.bytes()));
+        let (mut importer, mut number) = (Importer::new(&options)?, 0);
         let are_bytes: Vec<_> = table.columns.iter().map(|it| it.kind == Kind::Bytes).collect();
-        let mut take = |mut row: Vec<Cell>| {
+        let mut visit = |mut row: Vec<Cell>| {
             number += 1;
             let fits = row.pop().is_some_and(|fits| fits != Cell::Null);
-            let object = fits.then(|| object::of(table, &row));
+            let object = fits.then(|| object::from_row(table, &row));
             let Some(object) = object.filter(|object| object.len() <= limit.bytes()) else {
                 let name = match key.iter().any(|at| row.get(*at) == Some(&Cell::Null)) {
                     true => format!("row number {number}"),
@@ -96,32 +96,32 @@ impl Source {
                 other => other.into(),
             })
         };
-        self.session.each(&sql, cells, &are_bytes, &mut take).await?;
+        self.session.for_each_row(&sql, cells, &are_bytes, &mut visit).await?;
         Ok(importer.finish())
     }
 }
 
 /// The same limit as for a record in a file.
-fn record_limit(reading: &ImportOptions) -> RecordLimit {
-    let (Destination::Existing(settings) | Destination::New(settings)) = &reading.destination;
+fn record_limit(options: &ImportOptions) -> RecordLimit {
+    let (Destination::Existing(settings) | Destination::New(settings)) = &options.destination;
     let max_message_bytes = settings.get("max.message.bytes").and_then(|it| it.parse().ok());
     RecordLimit::for_topic(max_message_bytes.unwrap_or(0))
 }
 
 /// Names a row by its key, for a message.
 fn row_name(table: &Table, row: &[Cell], key: &[usize]) -> String {
-    let key: Vec<_> = key.iter().map(|at| object::shown(table, row, *at)).collect();
+    let key: Vec<_> = key.iter().map(|at| object::display_cell(table, row, *at)).collect();
     format!("row {}", quoted(key.join("/")))
 }
 
-/// Adds what the table says of itself: its key, and for a new table what keys and values are.
-fn complete(reading: &mut ImportOptions, table: &Table, key: &[usize]) {
+/// Fills in options from the table's schema: the key columns and, for a new table, `kv.key` and `kv.value`.
+fn fill_options(options: &mut ImportOptions, table: &Table, key: &[usize]) {
     let names = key.iter().map(|at| table.columns[*at].name.clone());
-    reading.keys = names.filter(|name| key.len() > 1 || name != KEY).collect();
-    let Destination::New(settings) = &mut reading.destination else {
+    options.keys = names.filter(|name| key.len() > 1 || name != KEY).collect();
+    let Destination::New(settings) = &mut options.destination else {
         return;
     };
-    let parts = key.iter().map(|at| table.columns[*at].kind == Kind::Whole);
+    let parts = key.iter().map(|at| table.columns[*at].kind == Kind::Integer);
     let parts: Vec<_> = parts.map(|is_whole| if is_whole { "int" } else { "string" }).collect();
     if parts != ["string"] {
         settings.entry("kv.key".to_owned()).or_insert_with(|| parts.join("/"));

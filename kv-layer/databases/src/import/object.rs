@@ -1,4 +1,4 @@
-//! A row of theirs as an object with a field for each column, as a file has it. Pure.
+//! Converts a database row to a JSON object with one field per column, as file imports do. No I/O.
 
 use std::collections::HashMap;
 
@@ -10,8 +10,9 @@ use crate::catalog::Table;
 use crate::column_type::Kind;
 use crate::value::{Cell, json_text, text_of, to_cell, to_json};
 
-/// NULL is `null`, but in a table with `_rest`: there it is no field, and a `null` stands in that column.
-pub(super) fn of(table: &Table, row: &[Cell]) -> String {
+/// SQL NULL becomes `null`. In a table with `_rest` it omits the field instead, because explicit nulls are stored in
+/// `_rest`.
+pub(super) fn from_row(table: &Table, row: &[Cell]) -> String {
     let rest = table.find(REST).and_then(|at| row.get(at));
     let exact = rest.and_then(|rest| Field::all(rest.text().as_bytes()));
     let exact = exact.iter().flatten();
@@ -29,27 +30,27 @@ pub(super) fn of(table: &Table, row: &[Cell]) -> String {
         let json = to_json(cell, column.kind);
         let exact = exact.get(name).copied();
         let json = exact
-            .filter(|exact| stands_for(&json, exact, column.kind, table))
+            .filter(|exact| is_export_of(&json, exact, column.kind, table))
             .unwrap_or(&json);
         let (comma, name) = (if object.len() > 1 { "," } else { "" }, json_text(name));
-        // With room for the closing brace, which would otherwise double a large buffer.
+        // Also reserve the closing brace, which could otherwise double a large buffer.
         object.reserve(name.len() + json.len() + 3);
         object.extend([comma, &name, ":", json]);
     }
     object + "}"
 }
 
-/// What a row has in a column, for a message.
-pub(super) fn shown(table: &Table, row: &[Cell], at: usize) -> String {
+/// Formats a row's value in one column for a message.
+pub(super) fn display_cell(table: &Table, row: &[Cell], at: usize) -> String {
     let json = row.get(at).map(|cell| to_json(cell, table.columns[at].kind));
     json.map(|json| text_of(&json).unwrap_or(json)).unwrap_or_default()
 }
 
-/// Whether a column still has what an export has made of this value.
-fn stands_for(column: &str, exact: &str, kind: Kind, table: &Table) -> bool {
+/// Whether the column still holds what an export wrote for the value `exact`.
+fn is_export_of(column: &str, exact: &str, kind: Kind, table: &Table) -> bool {
     let cell = |json| to_cell(json, kind, table.dialect).cell();
     match (kind, cell(column), cell(exact)) {
-        // The database has rounded it.
+        // Allow for the database's rounding to the column's scale.
         (Kind::Decimal { scale, .. }, Some(Cell::Text(one)), Some(Cell::Text(other))) => {
             let apart = one
                 .parse::<f64>()

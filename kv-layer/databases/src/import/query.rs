@@ -1,4 +1,4 @@
-//! What an import asks. Pure. Servers are asked for each value as text, which has all its digits.
+//! Builds an import's SELECT statements. PostgreSQL and MySQL return values as text, which preserves all digits.
 
 use files::quoted;
 
@@ -12,12 +12,12 @@ use crate::value::Cell;
 /// A row that exceeds the limit keeps key columns up to this size, for the error message.
 const MAX_SHOWN_KEY_BYTES: usize = 4096;
 
-/// All rows, with one more column at the end. It is NULL if the row's values exceed `limit` bytes; the database then withholds them,
-/// because the drivers buffer whole rows. The join makes it measure each row once, in the same scan.
-pub(super) fn all(table: &Table, key: &[usize], limit: usize) -> String {
-    let sizes: Vec<_> = (0..table.columns.len()).map(|at| size(table, at)).collect();
+/// Selects all rows, plus a last column that is NULL if a row's values exceed `limit` bytes. The query omits such
+/// values, because the drivers buffer whole rows. The join computes each row's size once, in the same scan.
+pub(super) fn select_all(table: &Table, key: &[usize], limit: usize) -> String {
+    let sizes: Vec<_> = (0..table.columns.len()).map(|at| size_expr(table, at)).collect();
     let column = |(at, size): (usize, &Option<String>)| {
-        let value = selected(table, at);
+        let value = select_expr(table, at);
         match size {
             None => value,
             Some(size) if key.contains(&at) => {
@@ -35,9 +35,9 @@ pub(super) fn all(table: &Table, key: &[usize], limit: usize) -> String {
     )
 }
 
-/// The WHERE clause for the rows within reach by a column, and those that have NULL there.
-pub(super) fn within(table: &Table, at: usize, reach: &PollRange) -> (String, Vec<Cell>) {
-    let (sign, mark) = match reach {
+/// The WHERE clause for rows whose change column is in `range` or NULL.
+pub(super) fn range_filter(table: &Table, at: usize, range: &PollRange) -> (String, Vec<Cell>) {
+    let (sign, mark) = match range {
         PollRange::All => return (String::new(), Vec::new()),
         PollRange::From(mark) => (">=", mark),
         PollRange::After(mark) => (">", mark),
@@ -46,7 +46,7 @@ pub(super) fn within(table: &Table, at: usize, reach: &PollRange) -> (String, Ve
     let bound = match (table.dialect, column.kind) {
         (Dialect::Sqlite, _) => "?".to_owned(),
         (Dialect::Postgres, _) => format!("$1::{}", column.declared),
-        (Dialect::MySql, Kind::Instant(_) | Kind::Local(_)) => "CAST(? AS DATETIME(6))".to_owned(),
+        (Dialect::MySql, Kind::TimestampTz(_) | Kind::Timestamp(_)) => "CAST(? AS DATETIME(6))".to_owned(),
         (Dialect::MySql, Kind::Decimal { scale, .. }) => format!("CAST(? AS DECIMAL(65,{scale}))"),
         (Dialect::MySql, _) => "CAST(? AS SIGNED)".to_owned(),
     };
@@ -54,9 +54,9 @@ pub(super) fn within(table: &Table, at: usize, reach: &PollRange) -> (String, Ve
     (sql, vec![mark.0.clone()])
 }
 
-/// The highest value of a column. Times in the future do not count: one such row would hide all changes until then. Without a zone a
-/// time may be 14 hours ahead.
-pub(super) fn highest(table: &Table, at: usize) -> Result<String> {
+/// Selects a column's highest value. Ignores future timestamps, because one would hide all changes until that time. A
+/// timestamp without a time zone may be up to 14 hours ahead.
+pub(super) fn select_max(table: &Table, at: usize) -> Result<String> {
     let name = table.quoted(at);
     let is_past = match (table.dialect, table.columns[at].kind) {
         (Dialect::Sqlite, Kind::Text | Kind::Any) => {
@@ -64,11 +64,11 @@ pub(super) fn highest(table: &Table, at: usize) -> Result<String> {
                 "julianday({name}) IS NULL OR typeof({name}) <> 'text' OR julianday({name}) <= julianday('now', '+14 hours')"
             )
         }
-        (Dialect::Postgres, Kind::Instant(_)) => format!("{name} <= now()"),
-        (Dialect::Postgres, Kind::Local(_)) => format!("{name} <= localtimestamp + interval '14 hours'"),
-        (Dialect::MySql, Kind::Instant(_)) => format!("{name} <= NOW(6)"),
-        (Dialect::MySql, Kind::Local(_)) => format!("{name} <= NOW(6) + INTERVAL 14 HOUR"),
-        (Dialect::Sqlite, Kind::Float) | (_, Kind::Whole | Kind::Decimal { .. }) => "1 = 1".to_owned(),
+        (Dialect::Postgres, Kind::TimestampTz(_)) => format!("{name} <= now()"),
+        (Dialect::Postgres, Kind::Timestamp(_)) => format!("{name} <= localtimestamp + interval '14 hours'"),
+        (Dialect::MySql, Kind::TimestampTz(_)) => format!("{name} <= NOW(6)"),
+        (Dialect::MySql, Kind::Timestamp(_)) => format!("{name} <= NOW(6) + INTERVAL 14 HOUR"),
+        (Dialect::Sqlite, Kind::Float) | (_, Kind::Integer | Kind::Decimal { .. }) => "1 = 1".to_owned(),
         _ => {
             let column = &table.columns[at];
             bail!(
@@ -87,14 +87,14 @@ pub(super) fn highest(table: &Table, at: usize) -> Result<String> {
 }
 
 /// An expression for the bytes of a value, unless its type is always short. SQLite computes it without loading the value.
-fn size(table: &Table, at: usize) -> Option<String> {
+fn size_expr(table: &Table, at: usize) -> Option<String> {
     let is_long = matches!(
         table.columns[at].kind,
         Kind::Text | Kind::Bytes | Kind::Json | Kind::Other
     );
     match table.dialect {
         Dialect::Postgres | Dialect::MySql if !is_long => None,
-        Dialect::Postgres => Some(format!("COALESCE(octet_length({})::bigint, 0)", selected(table, at))),
+        Dialect::Postgres => Some(format!("COALESCE(octet_length({})::bigint, 0)", select_expr(table, at))),
         _ => Some(format!("COALESCE(octet_length({}), 0)", table.quoted(at))),
     }
 }
@@ -112,15 +112,16 @@ fn sum(terms: &[String]) -> String {
 }
 
 /// The expression that reads a column without loss.
-pub(crate) fn selected(table: &Table, at: usize) -> String {
+pub(crate) fn select_expr(table: &Table, at: usize) -> String {
     let name = table.quoted(at);
     match (table.dialect, table.columns[at].kind) {
         (Dialect::Sqlite, _) | (_, Kind::Bytes) => name,
         (Dialect::Postgres, Kind::Other) => format!("to_json({name})::text"),
         (Dialect::Postgres, _) => format!("{name}::text"),
-        // Else a FLOAT has six digits, a BIT is bytes, and ZEROFILL puts zeros before.
-        (Dialect::MySql, Kind::Single | Kind::Float) => format!("CAST({name} * 1e0 AS CHAR)"),
-        (Dialect::MySql, Kind::Bool | Kind::Whole | Kind::Decimal { .. }) => format!("CAST({name} + 0 AS CHAR)"),
+        // Without the arithmetic, FLOAT would have only six digits, BIT would be bytes, and ZEROFILL would add leading
+        // zeros.
+        (Dialect::MySql, Kind::Float32 | Kind::Float) => format!("CAST({name} * 1e0 AS CHAR)"),
+        (Dialect::MySql, Kind::Bool | Kind::Integer | Kind::Decimal { .. }) => format!("CAST({name} + 0 AS CHAR)"),
         (Dialect::MySql, _) => format!("CAST({name} AS CHAR)"),
     }
 }

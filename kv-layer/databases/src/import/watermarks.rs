@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::value::Cell;
 
-/// So long a column of whole seconds goes on giving the same value.
+/// Added to the overlap, because a column with whole-second precision repeats a value for this long.
 const RESOLUTION: Duration = Duration::from_secs(1);
 
 /// The highest value that the change column had.
@@ -21,11 +21,11 @@ pub struct Watermark(pub(crate) Cell);
 /// The rows that a poll reads.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PollRange {
-    /// All of them.
+    /// All rows.
     All,
-    /// Those with this mark, or a higher one.
+    /// Rows at or above the watermark.
     From(Watermark),
-    /// Those with a higher one.
+    /// Rows above the watermark.
     After(Watermark),
 }
 
@@ -33,41 +33,41 @@ pub enum PollRange {
 #[derive(Debug)]
 pub struct Watermarks {
     overlap: Duration,
-    /// Up to here all rows were seen.
-    settled: Option<Watermark>,
-    /// The newer ones, each with when it was seen first: one for each poll of an overlap, at most.
+    /// All rows up to this watermark have been read.
+    confirmed: Option<Watermark>,
+    /// Newer watermarks with the time they were first seen; at most one per poll within the overlap.
     recent: VecDeque<(Duration, Watermark)>,
 }
 
 impl Watermarks {
-    /// For a table whose transactions take so long at most.
+    /// `overlap` is the maximum duration of a transaction on the table.
     pub fn new(overlap: Duration) -> Self {
         Watermarks {
             overlap: overlap.saturating_add(RESOLUTION),
-            settled: None,
+            confirmed: None,
             recent: VecDeque::new(),
         }
     }
 
-    /// What a poll reads that begins now.
+    /// Returns the range for a poll that starts at `now`.
     pub fn reach(&self, now: Duration) -> PollRange {
-        match (&self.settled, self.recent.front()) {
+        match (&self.confirmed, self.recent.front()) {
             (Some(settled), _) => PollRange::After(settled.clone()),
             (None, Some((seen, first))) if now.saturating_sub(*seen) < self.overlap => PollRange::From(first.clone()),
             (None, _) => PollRange::All,
         }
     }
 
-    /// The rows of the poll that began then are written. It had seen this mark by that time.
+    /// Call after a poll's rows are written. The poll started at `begun`, and had observed `mark` by `seen`.
     pub fn polled(&mut self, begun: Duration, seen: Duration, mark: Option<Watermark>) {
         let overlap = self.overlap;
         while let Some((_, old)) = self
             .recent
             .pop_front_if(|(seen, _)| begun.saturating_sub(*seen) >= overlap)
         {
-            self.settled = Some(old);
+            self.confirmed = Some(old);
         }
-        let newest = self.recent.back().map(|(_, mark)| mark).or(self.settled.as_ref());
+        let newest = self.recent.back().map(|(_, mark)| mark).or(self.confirmed.as_ref());
         if let Some(mark) = mark.filter(|mark| Some(mark) != newest) {
             self.recent.push_back((seen, mark));
         }

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use crate::Address;
 use crate::tls::{Verification, postgres_verification};
 
-fn said(name: &str) -> String {
+fn parse_result(name: &str) -> String {
     match Address::named(name, Some("from-the-environment")) {
         Ok(Some(address)) => address.to_string(),
         Ok(None) => "a file".to_owned(),
@@ -12,7 +12,7 @@ fn said(name: &str) -> String {
 }
 
 #[test]
-fn names_are_told_apart() {
+fn distinguishes_files_urls_and_invalid_urls() {
     for (name, shown) in [
         ("users.csv", "a file"),
         ("s3://bucket/a@b.csv", "a file"),
@@ -26,7 +26,7 @@ fn names_are_told_apart() {
         ),
         ("mariadb://ana@db/shop", "mysql://db/shop"),
     ] {
-        assert_eq!(said(name), shown);
+        assert_eq!(parse_result(name), shown);
     }
     for (name, advice) in [
         ("postgres:///shop", "the host is missing"),
@@ -45,7 +45,7 @@ fn names_are_told_apart() {
         ),
         ("sqlite:", "use only a file name"),
     ] {
-        assert!(said(name).contains(advice), "{name}: {}", said(name));
+        assert!(parse_result(name).contains(advice), "{name}: {}", parse_result(name));
     }
 }
 
@@ -75,7 +75,7 @@ fn a_given_ca_is_the_only_one_trusted() {
 }
 
 #[test]
-fn the_variables_of_libpq_are_obeyed_or_refused() {
+fn libpq_env_vars_are_honored_or_rejected() {
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join(".postgresql")).unwrap();
     std::fs::write(home.path().join(".postgresql/root.crt"), "").unwrap();
@@ -98,11 +98,11 @@ fn the_variables_of_libpq_are_obeyed_or_refused() {
 
 proptest! {
     #[test]
-    fn no_piece_of_a_password_is_shown(
+    fn messages_never_leak_part_of_password(
         scheme in "postgres|mysql|mssql",
         password in "(QQ|77|[@/?#&:%=]){1,6}",
     ) {
-        let said = said(&format!("{scheme}://ana:{password}@db/shop"));
-        prop_assert!(said != "a file" && !said.contains("QQ") && !said.contains("77"), "{said}");
+        let message = parse_result(&format!("{scheme}://ana:{password}@db/shop"));
+        prop_assert!(message != "a file" && !message.contains("QQ") && !message.contains("77"), "{message}");
     }
 }

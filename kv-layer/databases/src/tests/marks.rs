@@ -8,9 +8,9 @@ use crate::{PollRange, Watermark, Watermarks};
 const OVERLAP_MS: u64 = 5000;
 
 proptest! {
-    /// Rows are stamped in whole seconds and committed within the overlap; polls come at any times, and some fail.
+    /// Rows get whole-second timestamps and commit within the overlap. Polls happen at random times, and some fail.
     #[test]
-    fn a_row_that_is_committed_late_is_read(
+    fn polling_never_misses_late_commits(
         rows in prop::collection::vec((0..30_000u64, 0..=OVERLAP_MS), 1..20),
         polls in prop::collection::vec((1..4000u64, prop::bool::weighted(0.8)), 0..30),
     ) {
@@ -24,15 +24,15 @@ proptest! {
             let least = match marks.reach(time) {
                 _ if !succeeds => continue,
                 PollRange::All => 0,
-                PollRange::From(mark) => mark.0.whole(),
-                PollRange::After(mark) => mark.0.whole() + 1,
+                PollRange::From(mark) => mark.0.as_int(),
+                PollRange::After(mark) => mark.0.as_int() + 1,
             };
             visible.clone().for_each(|at| are_read[at] |= stamp(at) >= least);
-            marks.polled(time, time, visible.map(stamp).max().map(|it| Watermark(Cell::Whole(it))));
+            marks.polled(time, time, visible.map(stamp).max().map(|it| Watermark(Cell::Int(it))));
         }
         prop_assert!(are_read.iter().all(|it| *it), "{are_read:?}");
-        // And nothing is read for ever.
+        // Eventually, polls stop rereading old rows.
         let highest = (0..rows.len()).map(stamp).max().unwrap();
-        prop_assert_eq!(marks.reach(Duration::from_millis(now)), PollRange::After(Watermark(Cell::Whole(highest))));
+        prop_assert_eq!(marks.reach(Duration::from_millis(now)), PollRange::After(Watermark(Cell::Int(highest))));
     }
 }

@@ -1,4 +1,4 @@
-//! What needs no server. PostgreSQL and MariaDB are in the suite `databases` of `compat-tests`.
+//! Tests that need no server. The `databases` suite of `compat-tests` covers PostgreSQL and MariaDB.
 
 mod address;
 mod marks;

@@ -32,16 +32,16 @@ fn table_of(rows: &mut Rows) -> Table {
     let mut table = Table::new();
     let each = rows.each(|row| {
         let value = serde_json::from_slice(row.value).unwrap();
-        table.insert(String::from_utf8(row.key.to_vec()).unwrap(), loosely(value));
+        table.insert(String::from_utf8(row.key.to_vec()).unwrap(), normalize(value));
         Ok(())
     });
     each.map(|()| table).unwrap()
 }
 
-/// A column of floats gives 1 back as 1.0.
-fn loosely(value: Value) -> Value {
+/// Treats 1.0 as 1, because a float column returns 1 as 1.0.
+fn normalize(value: Value) -> Value {
     match value {
-        Value::Object(fields) => fields.into_iter().map(|(name, it)| (name, loosely(it))).collect(),
+        Value::Object(fields) => fields.into_iter().map(|(name, it)| (name, normalize(it))).collect(),
         Value::Number(number) if number.as_f64() == Some(1.0) => 1.into(),
         other => other,
     }
@@ -61,7 +61,7 @@ async fn read(target: &TableAddress, folder: &Path) -> Table {
     table_of(&mut read.spool.finish().unwrap())
 }
 
-/// Writes the log from a position to an offset, as a follower does.
+/// Exports the log from `before` up to offset `end`, as a continuous export does.
 async fn follow(folder: &Path, log: &[Record], before: Option<Position>, end: usize) -> Result<Position, Error> {
     let (spool, extent, from) = match &before {
         Some(before) => (
@@ -109,9 +109,9 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(std::env::var("WEIR_SEEDS").map_or(16, |it| it.parse().unwrap())))]
 
-    /// Two followers take turns, each from the position that it knows; one may not hear that its commit was done.
+    /// Two exporters interleave, each from its last known position. A commit's acknowledgement may be lost.
     #[test]
-    fn a_table_is_always_its_log_up_to_its_position(
+    fn table_always_matches_log_at_stored_position(
         log in records(),
         turns in prop::collection::vec((0..2usize, 0..8usize, any::<bool>()), 1..8),
     ) {
@@ -144,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn differences_are_those_of_maps(new in records(), old in records()) {
+    fn row_diff_matches_in_memory_model(new in records(), old in records()) {
         let folder = std::env::temp_dir();
         let new = [&old[..old.len() / 2], &new].concat();
         let [mut new, mut old] = [new, old].map(|records| spooled(Spool::new(&folder, 0).unwrap(), &records));
@@ -157,7 +157,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_reader_may_try_again_after_a_writer_has_died() {
+async fn read_after_writer_crash_fails_with_retriable_error() {
     let (folder, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut session = Session::open(&target(folder.path()).address, Access::Write)
         .await
@@ -170,7 +170,7 @@ async fn a_reader_may_try_again_after_a_writer_has_died() {
     }
     let ask = async |access| {
         let mut session = Session::open(&target(copy.path()).address, access).await?;
-        session.ask("SELECT b FROM t", &[]).await
+        session.query("SELECT b FROM t", &[]).await
     };
     assert!(matches!(ask(Access::Read).await, Err(Error::Away(said)) if said.contains("a writer crashed")));
     assert!(ask(Access::Write).await.unwrap().is_empty());

@@ -1,4 +1,4 @@
-//! The table `t` in a temporary SQLite file, with a follower and a connection of its own.
+//! A test fixture: table `t` in a temporary SQLite file, with an exporter and a separate connection.
 
 use files::{Layout, Settings, Spool};
 use tempfile::TempDir;
@@ -77,7 +77,7 @@ impl Target {
             Cell::Text(text) => text.clone(),
             other => to_json(other, Kind::Any),
         };
-        let rows = self.session.ask(sql, &[]).await.unwrap();
+        let rows = self.session.query(sql, &[]).await.unwrap();
         rows.iter()
             .map(|row| row.iter().map(shown).collect::<Vec<_>>().join(" "))
             .collect()

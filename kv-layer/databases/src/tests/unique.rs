@@ -11,7 +11,7 @@ use super::target::Target;
 
 const KEYS: usize = 9;
 const PARTITIONS: usize = 3;
-/// Of each unique column; a few more than there are rows.
+/// Distinct values per unique column; slightly more than the number of rows.
 const VALUES: usize = 12;
 
 /// A row's index into the values of `email`, `(list, place)` and `nick`.
@@ -21,7 +21,7 @@ type Write = (usize, Option<Slots>);
 
 /// `WEIR_SEEDS=N` runs more seeds, and `WEIR_SEED=N` replays one.
 #[tokio::test]
-async fn the_target_equals_the_table_whenever_that_has_no_duplicate() {
+async fn target_matches_source_unless_unique_values_conflict() {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
     for seed in number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(4), |seed| seed..seed + 1) {
         follow_random_writes(seed).await;
@@ -58,7 +58,7 @@ async fn follow_random_writes(seed: u64) {
             .run("UPDATE t SET extra = id; INSERT OR IGNORE INTO child SELECT id FROM t")
             .await;
         for _ in 0..random.random_range(0..8) {
-            unread.extend(change(&mut table, &mut random, has_snapshot && !is_closed));
+            unread.extend(random_change(&mut table, &mut random, has_snapshot && !is_closed));
         }
         let ends: [usize; PARTITIONS] = std::array::from_fn(|_| match round == 0 || random.random_bool(0.7) {
             true => unread.len(),
@@ -107,8 +107,9 @@ async fn follow_random_writes(seed: u64) {
     assert_eq!(stored, table, "seed {seed}");
 }
 
-/// Deletes or creates a row, or gives it a value in exchange for its own. The table has no duplicate afterwards.
-fn change(table: &mut Model, random: &mut StdRng, may_delete: bool) -> Vec<Write> {
+/// Deletes or creates a row, or changes one of its values, swapping with the row that holds it. Never creates a
+/// duplicate.
+fn random_change(table: &mut Model, random: &mut StdRng, may_delete: bool) -> Vec<Write> {
     let key = random.random_range(0..KEYS);
     let holder = |table: &Model, column: usize, value| table.iter().find(|it| it.1[column] == value).map(|it| *it.0);
     let mut keys = vec![key];
@@ -175,7 +176,7 @@ async fn triggers_see_no_placeholder_when_a_value_only_moves() {
 }
 
 #[tokio::test]
-async fn a_long_cycle_in_random_order_resolves() {
+async fn resolves_long_cycle_of_unique_value_swaps() {
     const ROWS: usize = 400;
     let mut target = Target::new("CREATE TABLE t (id INT PRIMARY KEY, rank INT NOT NULL UNIQUE)").await;
     for shift in [0, 1] {
@@ -188,7 +189,7 @@ async fn a_long_cycle_in_random_order_resolves() {
 }
 
 #[tokio::test]
-async fn a_swap_uses_null_only_if_no_reference_would_follow() {
+async fn swap_avoids_null_placeholder_if_foreign_key_cascades() {
     let (first, swapped) = (
         [("a", r#"{"n":1}"#), ("b", r#"{"n":2}"#)],
         [("a", r#"{"n":2}"#), ("b", r#"{"n":1}"#)],

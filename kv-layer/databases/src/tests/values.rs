@@ -6,13 +6,13 @@ use crate::dialect::Dialect::{MySql, Postgres, Sqlite};
 use crate::value::{Cell, Fit, Loss, json_text, loss, time, to_cell, to_json};
 
 #[test]
-fn values_fit_exactly_nearly_or_not() {
+fn classifies_fit_as_exact_near_or_none() {
     let money = Kind::of("numeric(6,2)", Postgres);
     for (json, kind, fit) in [
-        ("9223372036854775807", Kind::Whole, Fit::Exact(Cell::Whole(i64::MAX))),
-        ("9223372036854775808", Kind::Whole, Fit::No),
-        ("1.5", Kind::Whole, Fit::No),
-        ("1e3", Kind::Whole, Fit::Near(Cell::Whole(1000))),
+        ("9223372036854775807", Kind::Integer, Fit::Exact(Cell::Int(i64::MAX))),
+        ("9223372036854775808", Kind::Integer, Fit::No),
+        ("1.5", Kind::Integer, Fit::No),
+        ("1e3", Kind::Integer, Fit::Near(Cell::Int(1000))),
         (
             "9007199254740993",
             Kind::Float,
@@ -30,12 +30,12 @@ fn values_fit_exactly_nearly_or_not() {
         ("\"AP8=\"", Kind::Bytes, Fit::Exact(Cell::Bytes(vec![0, 255]))),
         (
             "\"2030-01-31T08:00:00+02:00\"",
-            Kind::Instant(0),
+            Kind::TimestampTz(0),
             Fit::Near("2030-01-31T06:00:00".into()),
         ),
         (
             "\"9999-12-31T23:59:59.000Z\"",
-            Kind::Instant(3),
+            Kind::TimestampTz(3),
             Fit::Exact("9999-12-31T23:59:59.000".into()),
         ),
         ("\"2030-02-30\"", Kind::Date, Fit::No),
@@ -45,7 +45,7 @@ fn values_fit_exactly_nearly_or_not() {
 }
 
 #[test]
-fn what_a_column_would_change_is_known() {
+fn detects_silent_loss_per_column_type() {
     use Loss::{None, Precision, Value};
     for (dialect, declared, json, expected) in [
         (MySql, "json", r#"{"a":[123456789012345678901234567]}"#, Value),
@@ -83,7 +83,7 @@ fn what_a_column_would_change_is_known() {
             kind: Kind::of(declared, dialect),
             default: Option::None,
             is_required: false,
-            is_fixed: false,
+            is_immutable: false,
             is_computed: false,
         };
         let cell = to_cell(json, column.kind, dialect).cell().unwrap();
@@ -93,7 +93,7 @@ fn what_a_column_would_change_is_known() {
 
 proptest! {
     #[test]
-    fn any_text_of_any_column_is_json(
+    fn any_text_cell_converts_to_valid_json(
         text in "\\PC{0,8}|-?[0-9.eE+]{1,8}|[0-9]{4}-0[0-9]-[0-3][0-9]([T ][0-9:é]{0,8}(\\.[0-9]{0,10})?(Z|\\+0[0-9])?)?",
         declared in "text|boolean|bigint|numeric|real|float|json|uuid|date|bytea|datetime|timestamp with time zone|int\\[\\]",
         dialect in prop::sample::select(vec![Sqlite, Postgres, MySql]),

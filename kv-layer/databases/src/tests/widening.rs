@@ -1,9 +1,9 @@
-//! Later values in a table that an export has created.
+//! Schema evolution of tables that an export created.
 
 use super::target::Target;
 
 #[tokio::test]
-async fn a_column_is_widened_for_a_value_that_it_would_change() {
+async fn widens_column_instead_of_altering_value() {
     for (values, declared, expected) in [
         (&["20", "19.99"][..], "DOUBLE PRECISION", &["20.0", "19.99"][..]),
         (&["9007199254740993", "0.5"], "JSON TEXT", &["9007199254740993", "0.5"]),
@@ -63,7 +63,7 @@ async fn values_that_an_earlier_release_left_in_rest_move_to_columns() {
 }
 
 #[tokio::test]
-async fn a_failed_write_leaves_the_types() {
+async fn failed_write_rolls_back_schema_changes() {
     let mut target = Target::new("").await;
     target.put(&[("a", r#"{"n":1,"u":1}"#)]).await.unwrap();
     target.run("CREATE UNIQUE INDEX once ON t (u)").await;
@@ -76,7 +76,7 @@ async fn a_failed_write_leaves_the_types() {
 }
 
 #[tokio::test]
-async fn a_table_of_the_user_is_never_altered() {
+async fn never_alters_user_created_table() {
     let mut target = Target::new(r#"CREATE TABLE t (id TEXT PRIMARY KEY, "price" BIGINT)"#).await;
     let error = target
         .put(&[("a", r#"{"price":19.99}"#)])

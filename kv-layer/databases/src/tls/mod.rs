@@ -11,7 +11,7 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use crate::{Error, Result};
 pub(crate) use relay::Relay;
 
-/// Variables by which libpq makes a check that the driver lacks, and the values that ask for none.
+/// libpq environment variables that request checks which the driver does not support, each with its harmless values.
 const UNSUPPORTED: [(&str, &[&str]); 6] = [
     ("PGCHANNELBINDING", &["disable", "prefer"]),
     ("PGGSSENCMODE", &["disable", "prefer"]),
@@ -25,17 +25,17 @@ const UNSUPPORTED: [(&str, &[&str]); 6] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Verification {
     pub(crate) host: String,
-    /// Dialled instead of `host`.
+    /// If set, the address to connect to instead of `host`.
     pub(crate) host_address: Option<String>,
     pub(crate) port: u16,
-    /// The only trusted CAs; without it, the system's.
+    /// The only trusted CAs. If `None`, the system's CAs are used.
     pub(crate) roots: Option<String>,
     pub(crate) checks_host: bool,
     pub(crate) certificate: Option<String>,
     pub(crate) key: Option<String>,
 }
 
-/// From the query of an address, and from the environment.
+/// Derives the verification settings from the URL's query string and the environment.
 pub(crate) fn postgres_verification(
     options: &PgConnectOptions,
     query: &str,
@@ -46,8 +46,8 @@ pub(crate) fn postgres_verification(
             bail!("{name} is set, but that check is not supported: unset it, and use sslmode=verify-full");
         }
     }
-    let setting = |name: &str| option(query, &[name]).or_else(|| variable(&format!("PG{}", name.to_uppercase())));
-    // The driver takes a mistyped PGSSLMODE for `prefer`.
+    let setting = |name: &str| query_param(query, &[name]).or_else(|| variable(&format!("PG{}", name.to_uppercase())));
+    // Validate the mode here, because the driver treats an invalid PGSSLMODE as `prefer`.
     let mode = setting("sslmode").map(|mode| mode.parse()).transpose().map_err(|_| {
         Error::Wrong("PGSSLMODE must be disable, allow, prefer, require, verify-ca or verify-full".to_owned())
     })?;
@@ -60,7 +60,7 @@ pub(crate) fn postgres_verification(
         Some(PgSslMode::VerifyCa | PgSslMode::VerifyFull) => true,
         Some(PgSslMode::Require) => roots.is_some(),
         Some(_) => false,
-        None => option(query, &["sslrootcert"]).is_some() || roots.as_deref() == Some("system"),
+        None => query_param(query, &["sslrootcert"]).is_some() || roots.as_deref() == Some("system"),
     };
     let roots = roots.filter(|roots| roots != "system");
     let is_local = options.get_socket().is_some() || options.get_host().starts_with('/');
@@ -68,7 +68,7 @@ pub(crate) fn postgres_verification(
         host: options.get_host().to_owned(),
         host_address: variable("PGHOSTADDR"),
         port: options.get_port(),
-        // Anyone can get a certificate from one of the system's CAs.
+        // Always check the host name with the system's CAs, since anyone can get a certificate from them.
         checks_host: roots.is_none() || matches!(mode, Some(PgSslMode::VerifyFull)),
         roots,
         certificate: setting("sslcert"),
@@ -76,9 +76,9 @@ pub(crate) fn postgres_verification(
     }))
 }
 
-/// From the query of an address.
+/// Derives the verification settings from the URL's query string.
 pub(crate) fn mysql_verification(options: &MySqlConnectOptions, query: &str) -> Option<Verification> {
-    let (roots, mode) = (option(query, &["sslca", "ssl-ca"]), options.get_ssl_mode());
+    let (roots, mode) = (query_param(query, &["sslca", "ssl-ca"]), options.get_ssl_mode());
     let is_verified = match mode {
         MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity => true,
         MySqlSslMode::Preferred | MySqlSslMode::Required => roots.is_some(),
@@ -90,13 +90,13 @@ pub(crate) fn mysql_verification(options: &MySqlConnectOptions, query: &str) -> 
         port: options.get_port(),
         checks_host: roots.is_none() || matches!(mode, MySqlSslMode::VerifyIdentity),
         roots,
-        certificate: option(query, &["sslcert", "ssl-cert"]),
-        key: option(query, &["sslkey", "ssl-key"]),
+        certificate: query_param(query, &["sslcert", "ssl-cert"]),
+        key: query_param(query, &["sslkey", "ssl-key"]),
     })
 }
 
 /// The last value under one of these names, decoded as the driver does.
-fn option(query: &str, names: &[&str]) -> Option<String> {
+fn query_param(query: &str, names: &[&str]) -> Option<String> {
     let mut pairs = query.rsplit('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let value = pairs.find(|(name, _)| names.contains(name))?.1.replace('+', " ");
     Some(percent_decode_str(&value).decode_utf8_lossy().into_owned())

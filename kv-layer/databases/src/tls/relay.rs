@@ -1,7 +1,8 @@
 //! The connection to a server whose certificate is verified.
 //!
-//! The driver adds a given CA to the system's roots and takes no TLS configuration of ours, but a given CA must be the only one that
-//! is trusted. So the driver connects to a Unix socket in a private directory, and a relay makes the TLS connection to the server.
+//! A user-supplied CA must be the only trusted one, but the driver adds it to the system's roots and accepts no custom
+//! TLS configuration. So the driver connects to a Unix socket in a private directory, and a relay makes the TLS
+//! connection to the server.
 //!
 //! Invariant: nothing but the request for TLS reaches the server before its certificate is verified.
 
@@ -69,7 +70,7 @@ impl<'r> Relay<'r> {
     pub(crate) async fn connect(self) -> Result<()> {
         self.relay().await.map_err(|error| {
             Error::Away(match tls::refusal(&error) {
-                Some(refusal) => in_address_terms(&refusal, self.dialect),
+                Some(refusal) => with_url_param_names(&refusal, self.dialect),
                 None => format!("connection failed: {error}"),
             })
         })
@@ -119,12 +120,12 @@ impl Verification {
         if !self.checks_host {
             properties.set("ssl.endpoint.identification.algorithm", "none");
         }
-        tls::client_config(&properties).map_err(|error| Error::Wrong(in_address_terms(&error.to_string(), dialect)))
+        tls::client_config(&properties).map_err(|error| Error::Wrong(with_url_param_names(&error.to_string(), dialect)))
     }
 }
 
-/// Replaces Kafka's property names in a message by the options of an address.
-fn in_address_terms(message: &str, dialect: Dialect) -> String {
+/// Replaces Kafka property names in a message with the equivalent URL parameters.
+fn with_url_param_names(message: &str, dialect: Dialect) -> String {
     let roots = match dialect {
         Dialect::Postgres => "sslrootcert",
         _ => "ssl-ca",
@@ -162,8 +163,8 @@ async fn forward_packet(from: &mut (impl AsyncRead + Unpin), to: &mut (impl Asyn
     forward(from, to, length as usize).await.map(drop)
 }
 
-/// TLS towards the driver, which refuses MySQL's `caching_sha2_password` without it. The directory's mode protects this hop, so the
-/// key is a constant and the certificate is the least that parses.
+/// Terminates TLS for the driver, which requires it for MySQL's `caching_sha2_password`. The directory's permissions
+/// protect this hop, so the key is a constant and the certificate is minimal.
 fn local_acceptor() -> Result<TlsAcceptor, rustls::Error> {
     const ED25519: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70";
     let sequence = |parts: &[&[u8]]| {

@@ -1,4 +1,4 @@
-//! What a column would change of a value without raising an error. Pure.
+//! Detects values that a column would silently alter. No I/O.
 
 use model::json::Scanner;
 
@@ -8,19 +8,20 @@ use crate::catalog::Column;
 use crate::column_type::{Kind, TIME_DIGITS};
 use crate::dialect::Dialect;
 
-/// MySQL's JSON parser is exact up to so many digits and this power of ten. Beyond them, 8.4 reads 0.9999999999999999 as 1.
+/// MySQL's JSON parser is exact up to this many digits and this power of ten. Beyond them, 8.4 reads 0.9999999999999999
+/// as 1.
 const MYSQL_JSON_DIGITS: usize = 15;
 const MYSQL_JSON_EXPONENT: u32 = 22;
 /// PostgreSQL cuts a value of the type `name` to this length.
-const NAME_BYTES: usize = 63;
+const MAX_NAME_BYTES: usize = 63;
 
 /// How much of a value is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Loss {
     None,
-    /// Its last digits, trailing spaces or letter case. The user is warned.
+    /// Trailing digits, trailing spaces or letter case are lost. The user is warned.
     Precision,
-    /// It would become another value, so it does not fit.
+    /// The column would store a different value, so the value is treated as not fitting.
     Value,
 }
 
@@ -31,15 +32,15 @@ pub(crate) fn loss(json: &str, cell: &Cell, column: &Column, dialect: Dialect) -
     let given = || text_of(json).unwrap_or_else(|| json.to_owned());
     let is_rounded = match (column.kind, cell) {
         (Kind::Json, Cell::Text(json)) if dialect == Dialect::MySql && column.declared == "json" => {
-            return in_mysql_json(json);
+            return mysql_json_loss(json);
         }
         (Kind::Json | Kind::Any, Cell::Text(text)) if dialect == Dialect::Sqlite && has_numeric_affinity(name) => {
-            return in_sqlite_numeric(text);
+            return sqlite_numeric_loss(text);
         }
         // MySQL reads 26 as 2026.
-        (Kind::Whole, Cell::Whole(1..=99)) if name == "year" => return Loss::Value,
+        (Kind::Integer, Cell::Int(1..=99)) if name == "year" => return Loss::Value,
         (Kind::Text, Cell::Text(text)) if dialect != Dialect::Sqlite => match name {
-            "name" if text.len() > NAME_BYTES => return Loss::Value,
+            "name" if text.len() > MAX_NAME_BYTES => return Loss::Value,
             "enum" if column.declared.contains(&format!("'{}'", text.replace('\'', "''"))) => false,
             // MySQL reads a number as the position of a member.
             "enum" if text.trim().parse::<u32>().is_ok() => return Loss::Value,
@@ -54,17 +55,19 @@ pub(crate) fn loss(json: &str, cell: &Cell, column: &Column, dialect: Dialect) -
         (Kind::Other, Cell::Text(text)) if name.starts_with("time") && !column.base.ends_with(']') => {
             fraction_digits(text) > size(0).map_or(TIME_DIGITS, |size| size as usize)
         }
-        (Kind::Decimal { scale, .. }, Cell::Text(text)) => Digits::of(text).is_some_and(|it| it.scale() > scale),
-        (Kind::Float | Kind::Single | Kind::Any, Cell::Float(float)) => Digits::of(&given()).is_some_and(|digits| {
-            let is_kept = match column.kind {
-                Kind::Single => Digits::of(&format!("{:e}", *float as f32)).as_ref() == Some(&digits),
-                _ => digits.is(*float),
-            };
-            // As in DOUBLE(5,2).
-            !is_kept || (dialect == Dialect::MySql && size(1).is_some_and(|scale| digits.scale() > scale))
-        }),
-        (Kind::Date | Kind::Instant(_) | Kind::Local(_), Cell::Text(text)) => {
-            time::read(&given()).map(|it| it.0) != time::read(text).map(|it| it.0)
+        (Kind::Decimal { scale, .. }, Cell::Text(text)) => Digits::parse(text).is_some_and(|it| it.scale() > scale),
+        (Kind::Float | Kind::Float32 | Kind::Any, Cell::Float(float)) => {
+            Digits::parse(&given()).is_some_and(|digits| {
+                let is_kept = match column.kind {
+                    Kind::Float32 => Digits::parse(&format!("{:e}", *float as f32)).as_ref() == Some(&digits),
+                    _ => digits.matches_float(*float),
+                };
+                // The type can declare a scale, as in DOUBLE(5,2).
+                !is_kept || (dialect == Dialect::MySql && size(1).is_some_and(|scale| digits.scale() > scale))
+            })
+        }
+        (Kind::Date | Kind::TimestampTz(_) | Kind::Timestamp(_), Cell::Text(text)) => {
+            time::parse(&given()).map(|it| it.0) != time::parse(text).map(|it| it.0)
         }
         _ => false,
     };
@@ -72,15 +75,15 @@ pub(crate) fn loss(json: &str, cell: &Cell, column: &Column, dialect: Dialect) -
 }
 
 /// MySQL's JSON type stores a number as an integer of 64 bits or as a double.
-pub(crate) fn in_mysql_json(json: &str) -> Loss {
+pub(crate) fn mysql_json_loss(json: &str) -> Loss {
     let of_number = |text: &str| {
         let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
         let digits = mantissa.trim_start_matches(['-', '0', '.']).replace('.', "");
-        let is_near_one = |it: Digits| it.whole().max(it.scale()) <= MYSQL_JSON_EXPONENT;
+        let is_near_one = |it: Digits| it.integer_digits().max(it.scale()) <= MYSQL_JSON_EXPONENT;
         match text {
             _ if text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok() => Loss::None,
             _ if !text.contains(['.', 'e', 'E']) => Loss::Value,
-            _ if digits.len() <= MYSQL_JSON_DIGITS && Digits::of(text).is_some_and(is_near_one) => Loss::None,
+            _ if digits.len() <= MYSQL_JSON_DIGITS && Digits::parse(text).is_some_and(is_near_one) => Loss::None,
             _ => Loss::Precision,
         }
     };
@@ -88,12 +91,12 @@ pub(crate) fn in_mysql_json(json: &str) -> Loss {
 }
 
 /// SQLite stores any text that looks like a number as an integer or a double.
-fn in_sqlite_numeric(text: &str) -> Loss {
+fn sqlite_numeric_loss(text: &str) -> Loss {
     let float = text.trim().parse::<f64>().ok();
-    let float = float.filter(|_| text.contains(|it: char| it.is_ascii_digit()) && number::whole(text).is_none());
-    match (float, Digits::of(text)) {
+    let float = float.filter(|_| text.contains(|it: char| it.is_ascii_digit()) && number::parse_int(text).is_none());
+    match (float, Digits::parse(text)) {
         (None, _) => Loss::None,
-        (Some(float), Some(digits)) if text.contains('.') && digits.is(float) => Loss::None,
+        (Some(float), Some(digits)) if text.contains('.') && digits.matches_float(float) => Loss::None,
         (Some(float), Some(_)) if text.contains('.') && float.is_finite() => Loss::Precision,
         _ => Loss::Value,
     }

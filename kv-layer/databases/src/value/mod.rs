@@ -1,4 +1,4 @@
-//! Between a field's JSON and a column's cell. Pure.
+//! Conversions between JSON values and SQL values. No I/O.
 
 mod loss;
 pub(crate) mod number;
@@ -6,22 +6,22 @@ pub(crate) mod time;
 mod to_cell;
 mod to_json;
 
-pub(crate) use loss::{Loss, in_mysql_json, loss};
+pub(crate) use loss::{Loss, loss, mysql_json_loss};
 pub(crate) use to_cell::{Fit, to_cell};
 pub(crate) use to_json::to_json;
 
-/// A parameter of a statement, or what a row has in a column.
+/// An SQL value: a statement parameter or a column of a result row.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Cell {
     Null,
-    Whole(i64),
+    Int(i64),
     Float(f64),
     Text(String),
     Bytes(Vec<u8>),
 }
 
 impl Cell {
-    /// Its text, if it is one.
+    /// Returns the empty string if the cell is not text.
     pub(crate) fn text(&self) -> &str {
         match self {
             Cell::Text(text) => text,
@@ -29,15 +29,16 @@ impl Cell {
         }
     }
 
-    /// Its whole number, which servers are asked to send as text; else 0.
-    pub(crate) fn whole(&self) -> i64 {
+    /// Also parses text, because PostgreSQL and MySQL results are read as text. Returns 0 if the cell is not an
+    /// integer.
+    pub(crate) fn as_int(&self) -> i64 {
         match self {
-            Cell::Whole(number) => *number,
+            Cell::Int(number) => *number,
             other => other.text().parse().unwrap_or(0),
         }
     }
 
-    /// About so many bytes it takes.
+    /// Approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {
         size_of::<Cell>()
             + match self {
@@ -53,12 +54,12 @@ impl From<&str> for Cell {
     }
 }
 
-/// A text as JSON.
+/// Encodes `text` as a JSON string.
 pub(crate) fn json_text(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// What a text of JSON says; nothing for other values, and for half of a character.
+/// Decodes a JSON string. Returns `None` for other values, and for a string with a lone surrogate.
 pub(crate) fn text_of(json: &str) -> Option<String> {
     json.starts_with('"').then(|| serde_json::from_str(json).ok())?
 }

@@ -1,4 +1,4 @@
-//! Numbers of JSON, by their digits.
+//! An exact decimal representation of JSON numbers.
 
 /// A number as `0.DIGITS × 10^point`, without zeros at either end of the digits.
 #[derive(Debug, PartialEq, Eq)]
@@ -8,8 +8,8 @@ pub(crate) struct Digits {
 }
 
 impl Digits {
-    /// Nothing unless JSON writes a number so.
-    pub(crate) fn of(text: &str) -> Option<Self> {
+    /// Returns `None` unless `text` is a JSON number.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_prefix('-').unwrap_or(text);
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
@@ -28,23 +28,23 @@ impl Digits {
         Some(Digits { digits, point })
     }
 
-    /// How many it needs before the point.
-    pub(crate) fn whole(&self) -> u32 {
+    /// Number of digits before the decimal point.
+    pub(crate) fn integer_digits(&self) -> u32 {
         u32::try_from(self.point.max(0)).unwrap_or(u32::MAX)
     }
 
-    /// How many it needs behind it.
+    /// Number of digits after the decimal point.
     pub(crate) fn scale(&self) -> u32 {
         u32::try_from((self.digits.len() as i64 - self.point).max(0)).unwrap_or(u32::MAX)
     }
 
-    /// Whether this float is written with the same digits.
-    pub(crate) fn is(&self, float: f64) -> bool {
-        Digits::of(&format!("{float:e}")).as_ref() == Some(self)
+    /// Whether the shortest decimal form of `float` has exactly these digits.
+    pub(crate) fn matches_float(&self, float: f64) -> bool {
+        Digits::parse(&format!("{float:e}")).as_ref() == Some(self)
     }
 }
 
-/// A whole number of 64 bits in its only spelling: `007` is none.
-pub(crate) fn whole(text: &str) -> Option<i64> {
+/// Parses an `i64` in canonical form, so `007` is rejected.
+pub(crate) fn parse_int(text: &str) -> Option<i64> {
     text.parse().ok().filter(|number: &i64| number.to_string() == text)
 }

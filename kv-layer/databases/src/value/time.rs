@@ -1,4 +1,4 @@
-//! Times as rows have them: `2030-01-31T08:00:00.000Z`.
+//! Parses and formats the timestamps in rows, such as `2030-01-31T08:00:00.000Z`.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -9,12 +9,12 @@ use crate::column_type::{Kind, TIME_DIGITS};
 const DATE_BYTES: usize = "2030-01-31".len();
 const TIME_BYTES: usize = "2030-01-31T08:00:00".len();
 
-/// The time of a text, in UTC if it has a zone; and whether it has.
-pub(crate) fn read(text: &str) -> Option<(DateTime, bool)> {
+/// Returns the time, converted to UTC if it has a time zone, and whether it had one.
+pub(crate) fn parse(text: &str) -> Option<(DateTime, bool)> {
     if text.as_bytes().get(4) != Some(&b'-') || text.contains('[') {
         return None;
     }
-    // The last day of 9999, which stands for "never" in many tables, is no `Timestamp`.
+    // 9999-12-31, which many tables use for "never", is outside the range of `Timestamp`.
     let in_utc = ["Z", "+00", "+00:00"].iter().find_map(|zone| text.strip_suffix(zone));
     let read = match (in_utc, text.parse::<Timestamp>()) {
         (_, Ok(moment)) => (TimeZone::UTC.to_datetime(moment), true),
@@ -24,27 +24,28 @@ pub(crate) fn read(text: &str) -> Option<(DateTime, bool)> {
     (read.0.year() >= 1).then_some(read)
 }
 
-/// As a column of this kind gives it back: with as many digits in each row, so that the texts sort as the times do.
-pub(crate) fn shown(time: DateTime, kind: Kind) -> String {
+/// Formats a time as it is imported from a column of this kind. The width is fixed, so that the strings sort
+/// chronologically.
+pub(crate) fn format(time: DateTime, kind: Kind) -> String {
     match kind {
-        Kind::Instant(digits) => format!("{time:.digits$}Z"),
-        Kind::Local(digits) => format!("{time:.digits$}"),
+        Kind::TimestampTz(digits) => format!("{time:.digits$}Z"),
+        Kind::Timestamp(digits) => format!("{time:.digits$}"),
         _ => time.date().to_string(),
     }
 }
 
-/// The kind of column for a text that is a date or a time as RFC 3339 writes them.
+/// Returns the column kind for an RFC 3339 date or timestamp.
 pub(crate) fn kind_of(text: &str) -> Option<Kind> {
-    let (_, has_zone) = read(text)?;
+    let (_, has_zone) = parse(text)?;
     if text.len() == DATE_BYTES {
         return Some(Kind::Date);
     }
-    let behind = text.get(TIME_BYTES..).filter(|_| text.as_bytes()[DATE_BYTES] == b'T')?;
-    let fraction = behind.strip_prefix('.').unwrap_or_default().bytes();
+    let suffix = text.get(TIME_BYTES..).filter(|_| text.as_bytes()[DATE_BYTES] == b'T')?;
+    let fraction = suffix.strip_prefix('.').unwrap_or_default().bytes();
     let digits = fraction.take_while(u8::is_ascii_digit).count().min(TIME_DIGITS);
     Some(if has_zone {
-        Kind::Instant(digits)
+        Kind::TimestampTz(digits)
     } else {
-        Kind::Local(digits)
+        Kind::Timestamp(digits)
     })
 }

@@ -10,15 +10,15 @@ use super::{Cell, text_of, time};
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
 
-/// MariaDB takes no deeper JSON.
-const DEEPEST: usize = 31;
+/// MariaDB's nesting limit for JSON.
+const MAX_JSON_DEPTH: usize = 31;
 
-/// How a value goes into a column.
+/// How well a value fits a column.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Fit {
-    /// It comes back as the same.
+    /// The value round-trips unchanged.
     Exact(Cell),
-    /// It comes back rounded, in another type, or not at all if it is `null`.
+    /// The value is read back rounded or as another type, or is omitted if it is `null`.
     Near(Cell),
     No,
 }
@@ -36,27 +36,26 @@ impl Fit {
     }
 }
 
-/// The cell for a value of JSON.
 pub(crate) fn to_cell(json: &str, kind: Kind, dialect: Dialect) -> Fit {
     match kind {
         _ if json == "null" => Fit::Near(Cell::Null),
         Kind::Json | Kind::Other if is_storable(json, dialect) => Fit::Exact(json.into()),
         Kind::Json | Kind::Other => Fit::No,
-        _ if json.starts_with('"') => text_of(json).map_or(Fit::No, |text| of_text(text, kind, dialect)),
+        _ if json.starts_with('"') => text_of(json).map_or(Fit::No, |text| fit_text(text, kind, dialect)),
         Kind::Text => Fit::Near(json.into()),
-        Kind::Bool | Kind::Whole | Kind::Any if matches!(json, "true" | "false") => {
-            Fit::of(Cell::Whole((json == "true").into()), kind == Kind::Bool)
+        Kind::Bool | Kind::Integer | Kind::Any if matches!(json, "true" | "false") => {
+            Fit::of(Cell::Int((json == "true").into()), kind == Kind::Bool)
         }
-        Kind::Any => match (number::whole(json), of_number(json, Kind::Float)) {
-            (Some(number), _) => Fit::Exact(Cell::Whole(number)),
+        Kind::Any => match (number::parse_int(json), fit_number(json, Kind::Float)) {
+            (Some(number), _) => Fit::Exact(Cell::Int(number)),
             (None, Fit::No) => Fit::Near(json.into()),
             (None, float) => float,
         },
-        _ => of_number(json, kind),
+        _ => fit_number(json, kind),
     }
 }
 
-fn of_text(text: String, kind: Kind, dialect: Dialect) -> Fit {
+fn fit_text(text: String, kind: Kind, dialect: Dialect) -> Fit {
     match kind {
         _ if dialect == Dialect::Postgres && text.contains('\0') => Fit::No,
         _ if is_special(&text, kind, dialect) => Fit::Exact(Cell::Text(text)),
@@ -68,43 +67,45 @@ fn of_text(text: String, kind: Kind, dialect: Dialect) -> Fit {
             Ok(bytes) => Fit::of(Cell::Bytes(bytes), text.len().is_multiple_of(4)),
             Err(_) => Fit::No,
         },
-        Kind::Date | Kind::Instant(_) | Kind::Local(_) => time::read(&text).map_or(Fit::No, |(time, _)| {
-            let shown = time::shown(time, kind);
+        Kind::Date | Kind::TimestampTz(_) | Kind::Timestamp(_) => time::parse(&text).map_or(Fit::No, |(time, _)| {
+            let formatted = time::format(time, kind);
             // Sessions are in UTC.
-            Fit::of(shown.trim_end_matches('Z').into(), shown == text)
+            Fit::of(formatted.trim_end_matches('Z').into(), formatted == text)
         }),
-        // Programs write decimals and long numbers as text, so that no parser makes floats of them.
-        _ => of_number(&text, kind).cell().map_or(Fit::No, Fit::Near),
+        // Applications often encode decimals and large integers as strings, to keep JSON parsers from rounding them.
+        _ => fit_number(&text, kind).cell().map_or(Fit::No, Fit::Near),
     }
 }
 
-fn of_number(text: &str, kind: Kind) -> Fit {
-    if let (Kind::Whole, Some(number)) = (kind, number::whole(text)) {
-        return Fit::Exact(Cell::Whole(number));
+fn fit_number(text: &str, kind: Kind) -> Fit {
+    if let (Kind::Integer, Some(number)) = (kind, number::parse_int(text)) {
+        return Fit::Exact(Cell::Int(number));
     }
-    let (Some(digits), Ok(float)) = (Digits::of(text), text.parse::<f64>()) else {
+    let (Some(digits), Ok(float)) = (Digits::parse(text), text.parse::<f64>()) else {
         return Fit::No;
     };
     match kind {
-        Kind::Bool if matches!(text, "0" | "1") => Fit::Near(Cell::Whole(float as i64)),
-        Kind::Whole if digits.scale() == 0 && float.abs() < EXACT as f64 => Fit::Near(Cell::Whole(float as i64)),
-        Kind::Decimal { whole, scale } if digits.whole() <= whole => Fit::of(text.into(), digits.scale() <= scale),
-        Kind::Float if float.is_finite() => Fit::of(Cell::Float(float), digits.is(float)),
-        Kind::Single if (float as f32).is_finite() => {
-            let is_exact = Digits::of(&format!("{:e}", float as f32)) == Some(digits);
+        Kind::Bool if matches!(text, "0" | "1") => Fit::Near(Cell::Int(float as i64)),
+        Kind::Integer if digits.scale() == 0 && float.abs() < EXACT as f64 => Fit::Near(Cell::Int(float as i64)),
+        Kind::Decimal { whole, scale } if digits.integer_digits() <= whole => {
+            Fit::of(text.into(), digits.scale() <= scale)
+        }
+        Kind::Float if float.is_finite() => Fit::of(Cell::Float(float), digits.matches_float(float)),
+        Kind::Float32 if (float as f32).is_finite() => {
+            let is_exact = Digits::parse(&format!("{:e}", float as f32)) == Some(digits);
             Fit::of(Cell::Float(float), is_exact)
         }
         _ => Fit::No,
     }
 }
 
-/// Values that a database has and JSON lacks, as an import writes them.
+/// Whether `text` is an import's string for a database value that JSON lacks, such as NaN or a zero date.
 fn is_special(text: &str, kind: Kind, dialect: Dialect) -> bool {
-    let is_time = matches!(kind, Kind::Date | Kind::Instant(_) | Kind::Local(_));
+    let is_time = matches!(kind, Kind::Date | Kind::TimestampTz(_) | Kind::Timestamp(_));
     match dialect {
         Dialect::Postgres if is_time => matches!(text, "infinity" | "-infinity"),
         Dialect::Postgres => {
-            kind.is_number() && kind != Kind::Whole && matches!(text, "NaN" | "Infinity" | "-Infinity")
+            kind.is_number() && kind != Kind::Integer && matches!(text, "NaN" | "Infinity" | "-Infinity")
         }
         Dialect::MySql => is_time && matches!(text, "0000-00-00" | "0000-00-00 00:00:00"),
         Dialect::Sqlite => false,
@@ -116,17 +117,17 @@ fn is_uuid(text: &str) -> bool {
     groups.map(str::len).eq([8, 4, 4, 4, 12]) && text.bytes().all(|it| it == b'-' || it.is_ascii_hexdigit())
 }
 
-/// Whether a column of JSON takes it.
+/// Whether the database's JSON type accepts the value.
 fn is_storable(json: &str, dialect: Dialect) -> bool {
-    fn fits(value: &Value, depth: usize, takes: &impl Fn(&str) -> bool) -> bool {
+    fn fits(value: &Value, depth: usize, accepts: &impl Fn(&str) -> bool) -> bool {
         match value {
-            Value::String(text) => takes(text),
-            Value::Array(elements) => depth > 0 && elements.iter().all(|it| fits(it, depth - 1, takes)),
+            Value::String(text) => accepts(text),
+            Value::Array(elements) => depth > 0 && elements.iter().all(|it| fits(it, depth - 1, accepts)),
             Value::Object(fields) => {
                 depth > 0
                     && fields
                         .iter()
-                        .all(|(name, it)| takes(name) && fits(it, depth - 1, takes))
+                        .all(|(name, it)| accepts(name) && fits(it, depth - 1, accepts))
             }
             _ => true,
         }
@@ -136,6 +137,6 @@ fn is_storable(json: &str, dialect: Dialect) -> bool {
     match dialect {
         Dialect::Sqlite => true,
         Dialect::Postgres => read().is_ok_and(|value| fits(&value, usize::MAX, &|text| !text.contains('\0'))),
-        Dialect::MySql => read().is_ok_and(|value| fits(&value, DEEPEST, &|_| true)),
+        Dialect::MySql => read().is_ok_and(|value| fits(&value, MAX_JSON_DEPTH, &|_| true)),
     }
 }

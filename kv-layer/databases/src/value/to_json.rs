@@ -8,32 +8,31 @@ use super::number::Digits;
 use super::{Cell, json_text, time};
 use crate::column_type::Kind;
 
-/// The value of a cell, as JSON.
 pub(crate) fn to_json(cell: &Cell, kind: Kind) -> String {
     match cell {
         Cell::Null => "null".to_owned(),
-        Cell::Whole(number @ (0 | 1)) if kind == Kind::Bool => (*number == 1).to_string(),
-        Cell::Whole(number) => number.to_string(),
+        Cell::Int(number @ (0 | 1)) if kind == Kind::Bool => (*number == 1).to_string(),
+        Cell::Int(number) => number.to_string(),
         Cell::Float(float) if float.is_finite() => format!("{float:?}"),
         Cell::Float(float) => json_text(if *float > 0.0 { "Infinity" } else { "-Infinity" }),
         Cell::Bytes(bytes) => json_text(&BASE64_STANDARD.encode(bytes)),
-        Cell::Text(text) => of_text(text, kind).unwrap_or_else(|| json_text(text)),
+        Cell::Text(text) => typed_json(text, kind).unwrap_or_else(|| json_text(text)),
     }
 }
 
-/// Nothing where it is a text in JSON, too.
-fn of_text(text: &str, kind: Kind) -> Option<String> {
-    let number = || Digits::of(text).map(|_| text.to_owned());
+/// Returns `None` if the text should become a JSON string as it is.
+fn typed_json(text: &str, kind: Kind) -> Option<String> {
+    let number = || Digits::parse(text).map(|_| text.to_owned());
     match kind {
         Kind::Bool if matches!(text, "1" | "true") => Some("true".to_owned()),
         Kind::Bool if matches!(text, "0" | "false") => Some("false".to_owned()),
-        Kind::Bool | Kind::Whole | Kind::Decimal { .. } | Kind::Float => number(),
-        Kind::Single => Some(format!(
+        Kind::Bool | Kind::Integer | Kind::Decimal { .. } | Kind::Float => number(),
+        Kind::Float32 => Some(format!(
             "{:?}",
             number()?.parse::<f32>().ok().filter(|it| it.is_finite())?
         )),
         Kind::Json | Kind::Other => Some(serde_json::from_str::<&RawValue>(text).ok()?.get().to_owned()),
-        Kind::Instant(_) | Kind::Local(_) => Some(json_text(&time::shown(time::read(text)?.0, kind))),
+        Kind::TimestampTz(_) | Kind::Timestamp(_) => Some(json_text(&time::format(time::parse(text)?.0, kind))),
         Kind::Text | Kind::Bytes | Kind::Uuid | Kind::Date | Kind::Any => None,
     }
 }

@@ -1,56 +1,56 @@
-//! What a cell says.
+//! Type inference, formula escaping and decoding for CSV cells.
 
 use std::borrow::Cow;
 
 use crate::json::{self, Number};
 
-/// The characters of Windows-1252 from 0x80 to 0x9f. Its others are Unicode's first.
+/// Windows-1252 characters 0x80 to 0x9f. All other bytes equal their Unicode code point.
 const WINDOWS_1252: [char; 32] = [
     '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}', '‘', '’',
     '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
 ];
 
-/// What the cells of a column are.
+/// The inferred type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
-    /// As JSON writes them: `007` and `+47` are text.
+    /// A number in JSON syntax, so `007` and `+47` are text.
     Number,
-    /// With a comma for the point.
+    /// A number with a decimal comma.
     CommaNumber,
-    /// `true` and `false`, in capitals or not.
+    /// `true` or `false`, case-insensitive.
     Bool,
-    /// JSON's objects and lists.
+    /// A JSON object or array.
     Nested,
 }
 
-/// The set of forms that the cells of a column have had so far.
+/// A bit set of the cell formats seen in a column so far.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Guess(u8);
 
 const TEXT: u8 = 1;
-const WHOLE: u8 = 1 << 1;
+const INTEGER: u8 = 1 << 1;
 const POINT: u8 = 1 << 2;
-/// `1,5`, and `1,500`, which may be a thousand times as much.
+/// `1,5` has a decimal comma. In `1,500`, the comma could also be a thousands separator.
 const COMMA: u8 = 1 << 3;
 const COMMA_OR_THOUSANDS: u8 = 1 << 4;
 const BOOL: u8 = 1 << 5;
 const NESTED: u8 = 1 << 6;
 
 impl Guess {
-    /// What a cell of text looks like.
+    /// The guess for a plain text cell.
     pub(super) fn text() -> Self {
         Guess(TEXT)
     }
 
-    /// Looks at a cell in UTF-8. Says whether it is a number as JSON writes them, unless it is blank.
-    pub(super) fn note(&mut self, cell: &[u8]) -> Option<bool> {
+    /// Adds a UTF-8 cell to the guess. Returns whether it is a JSON number, or `None` if it is blank.
+    pub(super) fn observe(&mut self, cell: &[u8]) -> Option<bool> {
         let cell = cell.trim_ascii();
         if let Some(number) = Number::of(cell) {
-            self.0 |= if number.is_whole() { WHOLE } else { POINT };
+            self.0 |= if number.is_whole() { INTEGER } else { POINT };
             return Some(true);
         }
-        self.0 |= match (cell.first()?, behind_comma(cell)) {
+        self.0 |= match (cell.first()?, digits_after_comma(cell)) {
             (_, Some(3)) if !cell.starts_with(b"0") => COMMA_OR_THOUSANDS,
             (_, Some(_)) => COMMA,
             (b'{' | b'[', _) if json::is_value(cell) => NESTED,
@@ -60,35 +60,34 @@ impl Guess {
         Some(false)
     }
 
-    /// Adds what was seen of other cells.
     pub(super) fn merge(&mut self, other: Guess) {
         self.0 |= other.0;
     }
 
-    /// No further cell changes what it is.
-    pub(super) fn is_settled(&self) -> bool {
+    /// Whether the column is text, which no further cell can change.
+    pub(super) fn is_final(&self) -> bool {
         self.0 & TEXT != 0
     }
 
-    /// Where commas separate the cells, they are not for decimals.
+    /// Decimal commas are recognized only if the cell separator is not a comma.
     pub(super) fn kind(&self, separator: u8) -> Kind {
         match self.0 {
             BOOL => Kind::Bool,
             NESTED => Kind::Nested,
-            forms if forms != 0 && forms & !(WHOLE | POINT) == 0 => Kind::Number,
-            forms if forms & !(WHOLE | COMMA_OR_THOUSANDS) == COMMA && separator != b',' => Kind::CommaNumber,
+            forms if forms != 0 && forms & !(INTEGER | POINT) == 0 => Kind::Number,
+            forms if forms & !(INTEGER | COMMA_OR_THOUSANDS) == COMMA && separator != b',' => Kind::CommaNumber,
             _ => Kind::Text,
         }
     }
 
     /// Whether any cell has looked like a number.
     pub(super) fn has_numbers(&self) -> bool {
-        self.0 & (WHOLE | POINT | COMMA | COMMA_OR_THOUSANDS) != 0
+        self.0 & (INTEGER | POINT | COMMA | COMMA_OR_THOUSANDS) != 0
     }
 }
 
-/// How many digits stand behind the comma of a number such as `-12,5`.
-fn behind_comma(cell: &[u8]) -> Option<usize> {
+/// Counts the digits after the comma in a number such as `-12,5`.
+fn digits_after_comma(cell: &[u8]) -> Option<usize> {
     let whole =
         Number::first(cell).filter(|number| number.text.iter().all(|byte| matches!(byte, b'-' | b'0'..=b'9')))?;
     let digits = cell[whole.text.len()..].strip_prefix(b",")?;
@@ -111,7 +110,8 @@ pub(super) fn has_bare_exponent(number: &[u8]) -> bool {
     number.iter().all(u8::is_ascii_alphanumeric) && !number.iter().all(u8::is_ascii_digit)
 }
 
-/// Whether people would take a text for an amount: `1,234.50`, `$ 5`, `(7)`, `12 %`. Dates and codes with leading zeros are none.
+/// Whether the text looks like a formatted amount: `1,234.50`, `$ 5`, `(7)`, `12 %`. Excludes dates and codes with
+/// leading zeros.
 pub(super) fn is_amount(cell: &str) -> bool {
     let digits = cell.trim_matches(|letter: char| letter.is_whitespace() || "$€£¥%()-−".contains(letter));
     let is_part = |letter: char| letter.is_numeric() || ".,' \u{a0}\u{202f}".contains(letter);
@@ -119,20 +119,20 @@ pub(super) fn is_amount(cell: &str) -> bool {
     digits.starts_with(char::is_numeric) && digits.chars().all(is_part) && digits.matches('.').count() < 2 && !is_code
 }
 
-/// Whether a text is written behind an apostrophe, so that no sheet takes it for a formula. Those that only look as if they were are
-/// among them, so that one apostrophe can be taken off again.
+/// Whether the text needs a leading apostrophe so that spreadsheets do not evaluate it as a formula. Includes text that
+/// already looks escaped, so that an import can always strip exactly one apostrophe.
 pub fn needs_guard(text: &[u8]) -> bool {
     let first = text.iter().find(|byte| !matches!(byte, b'\'' | b' '));
     matches!(first, Some(b'=' | b'+' | b'-' | b'@' | b'\t' | b'\r' | b'\n'))
 }
 
-/// A text without that apostrophe.
-pub(super) fn unguarded(cell: &str) -> &str {
+/// Strips the apostrophe that [`needs_guard`] calls for.
+pub(super) fn unescape_formula(cell: &str) -> &str {
     let text = cell.strip_prefix('\'').filter(|text| needs_guard(text.as_bytes()));
     text.unwrap_or(cell)
 }
 
-/// UTF-8, or else Windows-1252.
+/// Decodes a cell as UTF-8, falling back to Windows-1252.
 pub(super) fn decoded(cell: &[u8]) -> Cow<'_, str> {
     let letter = |byte: &u8| match byte {
         0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],

@@ -17,23 +17,23 @@ pub(super) struct ColumnProfile {
     not_number: Example,
     not_bool: Example,
     not_nested: Example,
-    /// Whether people would take `not_number` for a number.
+    /// Whether `not_number` looks like a formatted amount, such as `$ 5`.
     is_amount: bool,
-    /// The first cell that is no number in any notation.
+    /// The first cell that is not a number in any notation.
     not_numeric: Example,
     /// The first number such as `1.200`.
     ambiguous_point: Example,
     /// Whether a number such as `1.5` shows that points are decimal separators.
     has_decimal_point: bool,
-    /// Whether a cell such as `1,5` shows that commas are.
+    /// Whether a cell such as `1,5` shows that commas are decimal separators.
     pub(super) has_decimal_comma: bool,
-    /// The first number such as `12E3`, which may be a code.
+    /// The first number such as `12E3`, which may really be a product code.
     bare_exponent: Example,
-    /// Whether a number such as `0.5` or `1e-5` shows that the column has no codes.
+    /// Whether a number such as `0.5` or `1e-5` shows that the column holds numbers, not product codes.
     has_float: bool,
 }
 
-/// What applies to all columns of a file.
+/// CSV conventions that apply to the whole file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Dialect {
     pub(super) separator: u8,
@@ -45,8 +45,8 @@ pub(super) struct Dialect {
 }
 
 impl Dialect {
-    /// How to get a cell read as a number.
-    fn notation(self) -> &'static str {
+    /// A hint for the user about the accepted number format.
+    fn notation_hint(self) -> &'static str {
         match self.decimal {
             None => {
                 "--decimal comma reads 1.234,5 as a number and --decimal point 1,234.5; leading zeros make a cell text"
@@ -62,13 +62,13 @@ impl Dialect {
 }
 
 impl ColumnProfile {
-    pub(super) fn note(&mut self, at: At, cell: &str, decimal: Option<Decimal>) {
+    pub(super) fn observe(&mut self, at: At, cell: &str, decimal: Option<Decimal>) {
         let declared = decimal.and_then(|decimal| decimal.to_json(cell.trim_ascii()));
         let (mut alone, trimmed) = (
             Guess::default(),
             declared.as_deref().unwrap_or(cell.trim_ascii()).as_bytes(),
         );
-        let Some(mut is_number) = alone.note(trimmed) else {
+        let Some(mut is_number) = alone.observe(trimmed) else {
             return;
         };
         // A number in the other notation, such as `1.5` where commas are decimal.
@@ -100,7 +100,7 @@ impl ColumnProfile {
         }
     }
 
-    /// The type of the column. `in_table` is that of the table's field with its name.
+    /// Decides the column's type. `in_table` is the type of the same field in the existing table.
     pub(super) fn kind(
         &self,
         name: &str,
@@ -125,10 +125,10 @@ impl ColumnProfile {
         };
         if let (Some((at, cell)), Some(expected)) = (mismatch, in_table) {
             let hint = match expected {
-                FieldType::Number => format!(" ({})", dialect.notation()),
+                FieldType::Number => format!(" ({})", dialect.notation_hint()),
                 _ => String::new(),
             };
-            return Err(at.wrong(format!(
+            return Err(at.error(format!(
                 "column {name} contains {cell}, but the table has {expected} in that field: correct the cell{hint}, or import \
                  the column with --text {name}"
             )));
@@ -162,7 +162,7 @@ impl ColumnProfile {
         let reason = match (kind, &self.ambiguous_point, &self.bare_exponent, &self.not_number) {
             (Kind::Number, Some((at, cell)), ..) if dialect.has_decimal_commas && !self.has_decimal_point => format!(
                 "since the file has decimal commas, so the point in {cell} ({at}) may separate thousands; {}",
-                dialect.notation()
+                dialect.notation_hint()
             ),
             (Kind::Number, _, Some((at, cell)), _) if !(self.has_float || expects_numbers || dialect.is_export) => {
                 format!("since {cell} ({at}) may be a code; write an exponent with its sign, as in 1e+5")
@@ -172,7 +172,7 @@ impl ColumnProfile {
             {
                 format!(
                     "including its numbers, since {at} contains {cell}; {}",
-                    dialect.notation()
+                    dialect.notation_hint()
                 )
             }
             _ => return (kind, None),

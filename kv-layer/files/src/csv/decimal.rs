@@ -1,4 +1,4 @@
-//! The decimal separator of a file's numbers: as the user declares it, or as its cells show it.
+//! The decimal separator of a CSV file, either declared by the user or detected from the cells.
 
 use std::str::FromStr;
 
@@ -21,7 +21,7 @@ impl Decimal {
         }
     }
 
-    /// A number in this notation as JSON writes it. `None` if the cell is no such number.
+    /// Converts a number in this notation to JSON. Returns `None` if the cell is not such a number.
     pub(super) fn to_json(self, cell: &str) -> Option<String> {
         let (whole, rest) = cell.split_at(cell.find(self.separator()).unwrap_or(cell.len()));
         if let Some((first, groups)) = whole.split_once(self.thousands()) {

@@ -7,8 +7,8 @@ use std::io::Read;
 
 use bytes::Bytes;
 
-use super::AS_TEXT;
-use super::cell::{decoded, unguarded};
+use super::TEXT_SUFFIX;
+use super::cell::{decoded, unescape_formula};
 use crate::columns::{KEY, KEY_BASE64, is_own};
 use crate::error::{SOURCE, listed, quoted};
 use crate::split::Rows;
@@ -16,47 +16,47 @@ use crate::text_file::TextFile;
 use crate::{At, Error, FileImport, Result};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
-/// The names are looked for in so many rows.
+/// The header must be among this many leading rows.
 const MAX_ROWS: usize = 20;
-/// The names of the columns stand within so many bytes.
+/// The header must be within this many leading bytes.
 const HEAD_BYTES: u64 = 512 << 10;
 
 /// The header line of a CSV file, and what it implies.
 #[derive(Debug)]
 pub(crate) struct Header {
     pub(crate) separator: u8,
-    /// The line of the names, and its cells.
+    /// The header's line number.
     pub(super) line: u64,
     pub(super) cells: Vec<Bytes>,
-    /// Whether anything but empty lines stands above it.
+    /// Whether non-empty lines precede the header.
     pub(super) has_title: bool,
     pub(super) columns: Vec<Column>,
-    /// The columns of the key that were asked for, as the file spells them.
+    /// The requested key columns, as spelled in the file.
     pub(super) keys: Vec<String>,
-    /// It has the columns of an export, and so its apostrophes.
+    /// Whether the file is a Weir export, in which formulas are escaped with an apostrophe.
     pub(super) is_export: bool,
-    /// Its cells have spaces around them that mean nothing.
+    /// Whether cells are padded with spaces that should be trimmed.
     pub(super) is_padded: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Column {
     pub(super) name: String,
-    /// Its cells are text, whatever they look like.
+    /// Whether the column is declared as text, which disables type inference.
     pub(super) is_text: bool,
 }
 
 impl Header {
-    /// Reads the header of a file. Nothing if it is empty.
+    /// Returns `None` if the file is empty.
     pub(crate) fn read(file: &TextFile<'_>, import: &FileImport) -> Result<Option<Self>> {
-        let mut beginning = Vec::new();
-        file.text()?.take(HEAD_BYTES).read_to_end(&mut beginning)?;
-        if beginning.len() as u64 == HEAD_BYTES && !beginning.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
-            return Err(At::Line(1).wrong(format!(
+        let mut prefix = Vec::new();
+        file.text()?.take(HEAD_BYTES).read_to_end(&mut prefix)?;
+        if prefix.len() as u64 == HEAD_BYTES && !prefix.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
+            return Err(At::Line(1).error(format!(
                 "the line exceeds the limit of {HEAD_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
             )));
         }
-        Header::find(&beginning, import)
+        Header::find(&prefix, import)
     }
 
     /// The names of the columns whose type is not declared.
@@ -65,51 +65,56 @@ impl Header {
         untyped.map(|column| column.name).filter(|name| !is_own(name)).collect()
     }
 
-    fn find(beginning: &[u8], import: &FileImport) -> Result<Option<Self>> {
-        let reading = &import.options;
-        let said = match beginning {
-            // As Excel says it.
+    fn find(prefix: &[u8], import: &FileImport) -> Result<Option<Self>> {
+        let options = &import.options;
+        let declared = match prefix {
+            // Excel's separator declaration.
             [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] => Some(*separator),
             _ => None,
         };
-        let separators = reading.separator.or(said).map_or(SEPARATORS.to_vec(), |it| vec![it]);
+        let separators = options
+            .separator
+            .or(declared)
+            .map_or(SEPARATORS.to_vec(), |it| vec![it]);
         let mut heads = Vec::new();
         for separator in separators {
             let mut rows = Vec::new();
-            // The beginning may end within quotes; what is wrong with the file shows when all of it is read.
+            // Ignore errors: the prefix may end inside quotes, and real errors are reported when the whole file is
+            // read.
             let mut splitter = Rows::new(separator, SOURCE).with_unchecked_lines(u64::MAX);
-            let _ = splitter.push(&[beginning, b"\n"].concat(), &mut rows);
-            rows.retain(|(line, cells)| !(is_blank(cells) || said.is_some() && *line == 1));
+            let _ = splitter.push(&[prefix, b"\n"].concat(), &mut rows);
+            rows.retain(|(line, cells)| !(is_blank(cells) || declared.is_some() && *line == 1));
             let rows = rows.into_iter().take(MAX_ROWS).enumerate();
-            heads.extend(rows.map(|(above, (line, cells))| Header::of(separator, line, cells, above > 0)));
+            heads.extend(rows.map(|(above, (line, cells))| Header::new(separator, line, cells, above > 0)));
         }
         if import.generates_keys && !heads.is_empty() {
-            let at = Header::first(&heads)?;
-            return heads.swap_remove(at).check(&reading.texts).map(Some);
+            let at = Header::first_line(&heads)?;
+            return heads.swap_remove(at).check(&options.texts).map(Some);
         }
         let found = heads.iter().enumerate();
-        let found = found.filter_map(|(at, head)| Some((at, head, head.places(&reading.keys)?)));
-        let found = found.min_by_key(|(_, head, places)| {
-            let is_first = head.is_export && places[0] == 0;
+        let found = found.filter_map(|(at, head)| Some((at, head, head.key_indexes(&options.keys)?)));
+        let found = found.min_by_key(|(_, head, indexes)| {
+            let is_first = head.is_export && indexes[0] == 0;
             (head.line, !is_first, Reverse(head.columns.len()))
         });
-        let Some((at, _, places)) = found else {
+        let Some((at, _, indexes)) = found else {
             let likely = heads.iter().min_by_key(|head| (Reverse(head.columns.len()), head.line));
             return match likely {
-                Some(head) => Err(head.without_key(&reading.keys)),
-                None if beginning.contains(&b'"') => Err(At::Line(1).wrong("a quote is not closed")),
+                Some(head) => Err(head.missing_key_error(&options.keys)),
+                None if prefix.contains(&b'"') => Err(At::Line(1).error("a quote is not closed")),
                 None => Ok(None),
             };
         };
         let mut head = heads.swap_remove(at);
-        let keys = places.iter().take(reading.keys.len());
-        head.keys = keys.map(|place| head.columns[*place].name.clone()).collect();
-        head.check(&reading.texts).map(Some)
+        let keys = indexes.iter().take(options.keys.len());
+        head.keys = keys.map(|index| head.columns[*index].name.clone()).collect();
+        head.check(&options.texts).map(Some)
     }
 
-    /// The index of the first line, as split by the separator that gives the most lines its number of cells. Without a key column, a
-    /// title cannot be told from a short header, so a line that looks like one is refused instead of skipped.
-    fn first(heads: &[Header]) -> Result<usize> {
+    /// Picks the first line as header, using the separator that gives the most consistent cell count. Returns its index
+    /// in `heads`. Without a key column, a title is indistinguishable from a short header, so a likely title is
+    /// rejected instead of skipped.
+    fn first_line(heads: &[Header]) -> Result<usize> {
         let firsts = heads.iter().enumerate().filter(|(_, head)| !head.has_title);
         let best = firsts.min_by_key(|(_, first)| {
             let width = first.cells.len();
@@ -121,7 +126,7 @@ impl Header {
         let (at, first) = best.expect("each separator's lines have a first one");
         if first.cells.iter().any(|cell| cell.contains(&0)) {
             let problem = "found a zero byte, so the file is not CSV, or needs --encoding";
-            return Err(At::Line(first.line).wrong(problem));
+            return Err(At::Line(first.line).error(problem));
         }
         let mut below = heads
             .iter()
@@ -144,16 +149,16 @@ impl Header {
         last.map_or(0, |last| last + 1)
     }
 
-    fn of(separator: u8, line: u64, cells: Vec<Bytes>, has_title: bool) -> Self {
+    fn new(separator: u8, line: u64, cells: Vec<Bytes>, has_title: bool) -> Self {
         let is_export = cells.iter().any(|cell| cell == KEY || cell == KEY_BASE64);
-        let column = |(place, cell): (usize, &Bytes)| {
+        let column = |(index, cell): (usize, &Bytes)| {
             let cell = decoded(cell.trim_ascii());
-            let cell = if is_export { unguarded(&cell) } else { &cell };
-            let name = cell.strip_suffix(AS_TEXT);
+            let cell = if is_export { unescape_formula(&cell) } else { &cell };
+            let name = cell.strip_suffix(TEXT_SUFFIX);
             Column {
                 is_text: name.is_some(),
                 name: match name.unwrap_or(cell) {
-                    "" => format!("column_{}", place + 1),
+                    "" => format!("column_{}", index + 1),
                     name => name.to_owned(),
                 },
             }
@@ -170,18 +175,18 @@ impl Header {
         }
     }
 
-    /// Where the columns of the key are, if it has all.
-    fn places(&self, keys: &[String]) -> Option<Vec<usize>> {
+    /// Returns the indexes of the key columns, or `None` if any is missing.
+    fn key_indexes(&self, keys: &[String]) -> Option<Vec<usize>> {
         match keys {
             [] => Some(vec![
                 self.cells.iter().position(|cell| cell == KEY || cell == KEY_BASE64)?,
             ]),
-            _ => keys.iter().map(|key| self.place(key)).collect(),
+            _ => keys.iter().map(|key| self.column_index(key)).collect(),
         }
     }
 
-    /// Capitals count only where they make a difference.
-    fn place(&self, name: &str) -> Option<usize> {
+    /// Prefers an exact match, and falls back to a case-insensitive one.
+    fn column_index(&self, name: &str) -> Option<usize> {
         let names = || self.columns.iter().map(|column| &column.name);
         let exactly = names().position(|known| known == name);
         exactly.or_else(|| names().position(|known| known.eq_ignore_ascii_case(name)))
@@ -189,19 +194,19 @@ impl Header {
 
     fn check(mut self, texts: &[String]) -> Result<Self> {
         let mut names = HashSet::new();
-        if let Some(twin) = self.columns.iter().find(|column| !names.insert(&column.name)) {
-            let name = quoted(&twin.name);
-            return Err(At::Line(self.line).wrong(format!("two columns are named {name}: rename one")));
+        if let Some(duplicate) = self.columns.iter().find(|column| !names.insert(&column.name)) {
+            let name = quoted(&duplicate.name);
+            return Err(At::Line(self.line).error(format!("two columns are named {name}: rename one")));
         }
         for name in texts {
             let missing = || Error::File(format!("--text: there is no column {}; {}", quoted(name), self.names()));
-            let place = self.place(name).ok_or_else(missing)?;
-            self.columns[place].is_text = true;
+            let index = self.column_index(name).ok_or_else(missing)?;
+            self.columns[index].is_text = true;
         }
         Ok(self)
     }
 
-    fn without_key(&self, keys: &[String]) -> Error {
+    fn missing_key_error(&self, keys: &[String]) -> Error {
         let is_utf_8 = self.cells.iter().all(|cell| str::from_utf8(cell).is_ok());
         Error::File(match keys {
             [] => format!(

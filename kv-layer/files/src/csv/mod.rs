@@ -1,7 +1,7 @@
-//! CSV: a line of names, then a line a row.
+//! CSV: a header line, then one line per row.
 //!
-//! Cells have no types, so a column has the one that all its cells fit: see [`cell::Guess`]. Who writes a file goes by the same
-//! guess, and says `NAME:text` where it would be wrong.
+//! Cells are untyped, so a column's type is inferred from all its cells: see [`cell::Guess`]. The writer runs the same
+//! inference, and names a column `NAME:text` if the result would be wrong.
 
 mod cell;
 mod column;
@@ -16,5 +16,5 @@ pub(crate) use header::Header;
 pub(crate) use read::CsvReader;
 pub(crate) use write::{write, write_records};
 
-/// Behind the name of a column whose cells are text, whatever they look like.
-const AS_TEXT: &str = ":text";
+/// Header suffix that makes a column text and disables type inference.
+const TEXT_SUFFIX: &str = ":text";

@@ -1,8 +1,8 @@
-//! A file is read twice: for what its columns are, and for its rows.
+//! Reads a CSV file in two passes: the first infers the column types, and the second produces the rows.
 
 use bytes::Bytes;
 
-use super::cell::{Kind, decoded, unguarded};
+use super::cell::{Kind, decoded, unescape_formula};
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
@@ -23,8 +23,8 @@ pub(crate) struct CsvReader<'f> {
 }
 
 impl<'f> CsvReader<'f> {
-    /// Reads a file through. Nothing if it is empty. What its user should know is added to `notes`.
-    pub(crate) fn survey(
+    /// The first pass. Returns `None` if the file is empty. Adds warnings for the user to `notes`.
+    pub(crate) fn infer_types(
         file: &'f TextFile<'f>,
         import: &FileImport,
         in_table: &FieldTypes,
@@ -56,16 +56,16 @@ impl<'f> CsvReader<'f> {
             .for_each(|cell| note_encoding(At::Line(head.line), cell));
         let mut sums = None;
         each_row(file, &head, |at, cells| {
-            sums = Some(at).filter(|_| !head.is_export && is_of_sums(cells));
+            sums = Some(at).filter(|_| !head.is_export && is_totals_row(cells));
             for (cell, profile) in cells.iter().zip(&mut profile) {
                 note_encoding(at, cell);
-                profile.note(at, &decoded(cell), decimal);
+                profile.observe(at, &decoded(cell), decimal);
             }
             Ok(())
         })?;
         match (in_other, in_utf_8) {
             (Some(at), Some(utf_8)) => {
-                return Err(at.wrong(format!("invalid UTF-8, although {utf_8} is UTF-8: save the whole file as UTF-8, or specify its encoding with --encoding")));
+                return Err(at.error(format!("invalid UTF-8, although {utf_8} is UTF-8: save the whole file as UTF-8, or specify its encoding with --encoding")));
             }
             (Some(at), None) => notes.push(format!(
                 "{at} is not UTF-8, so the file was read as Windows-1252; specify any other encoding with --encoding"
@@ -73,7 +73,7 @@ impl<'f> CsvReader<'f> {
             (None, _) => {}
         }
         notes.extend(sums.map(|at| format!("{at} looks like a totals line, but was imported as a row")));
-        let kinds = kinds(&head, &profile, in_table, decimal, notes)?;
+        let kinds = column_kinds(&head, &profile, in_table, decimal, notes)?;
         Ok(Some(CsvReader {
             file,
             head,
@@ -82,13 +82,13 @@ impl<'f> CsvReader<'f> {
         }))
     }
 
-    /// The columns of the key that were asked for, as the file spells them.
+    /// The requested key columns, as spelled in the file.
     pub(crate) fn keys(&self) -> &[String] {
         &self.head.keys
     }
 
-    /// Shows each row as an object. An empty cell is no field.
-    pub(crate) fn read(&self, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+    /// Passes each row to `visit` as a JSON object. Empty cells are omitted.
+    pub(crate) fn read(&self, mut visit: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
         let (head, mut object) = (&self.head, Object::default());
         // In the export of a topic, `_value` is empty for every JSON object.
         let has_byte_values = head.is_export && head.columns.iter().all(|column| column.name != OFFSET);
@@ -97,13 +97,13 @@ impl<'f> CsvReader<'f> {
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
                 let cell = decoded(if is_trimmed { cell.trim_ascii() } else { &cell[..] });
-                // A value of no bytes is one.
+                // In a table of raw bytes, an empty `_value` is a valid value.
                 if cell.is_empty() && !(has_byte_values && column.name == VALUE) {
                     continue;
                 }
-                let out = object.named(&column.name);
+                let out = object.field(&column.name);
                 match kind {
-                    Kind::Text if head.is_export => push_text(unguarded(&cell), out),
+                    Kind::Text if head.is_export => push_text(unescape_formula(&cell), out),
                     Kind::Text => push_text(&cell, out),
                     Kind::Number => {
                         let declared = self.decimal.and_then(|decimal| decimal.to_json(&cell));
@@ -114,12 +114,12 @@ impl<'f> CsvReader<'f> {
                     Kind::Bool => out.extend(cell.bytes().map(|byte| byte.to_ascii_lowercase())),
                 }
             }
-            take(at, object.close())
+            visit(at, object.close())
         })
     }
 }
 
-fn kinds(
+fn column_kinds(
     head: &Header,
     profile: &[ColumnProfile],
     in_table: &FieldTypes,
@@ -146,20 +146,20 @@ fn kinds(
     kinds.collect()
 }
 
-/// Sheets often end so.
-fn is_of_sums(cells: &[Bytes]) -> bool {
+/// Detects a totals row, with which spreadsheets often end.
+fn is_totals_row(cells: &[Bytes]) -> bool {
     let first = cells.iter().map(|cell| cell.trim_ascii()).find(|cell| !cell.is_empty());
     let words = ["total", "totals", "grand total", "sum"];
     first.is_some_and(|first| words.iter().any(|word| first.eq_ignore_ascii_case(word.as_bytes())))
 }
 
-/// Shows the rows below the names, each with a cell for every column.
-fn each_row(file: &TextFile<'_>, head: &Header, mut take: impl FnMut(At, &[Bytes]) -> Result<()>) -> Result<()> {
+/// Calls `visit` for each data row, after checking its number of cells.
+fn each_row(file: &TextFile<'_>, head: &Header, mut visit: impl FnMut(At, &[Bytes]) -> Result<()>) -> Result<()> {
     let rows = Rows::new(head.separator, SOURCE);
     let (mut rows, mut whole) = (rows.with_unchecked_lines(head.line), Vec::new());
-    // Separators behind the last name stand for no cells that a row must have.
+    // Rows need no cells for the header's trailing empty columns.
     let (needed, count) = (head.used_cells(), head.columns.len());
-    split::each_of(file.text()?, |chunk| {
+    split::for_each_chunk(file.text()?, |chunk| {
         let outcome = rows.push(chunk, &mut whole);
         for (line, cells) in whole.drain(..) {
             let is_empty = match head.is_export {
@@ -171,7 +171,7 @@ fn each_row(file: &TextFile<'_>, head: &Header, mut take: impl FnMut(At, &[Bytes
             }
             let at = At::Line(line);
             if cells.len() < needed || !is_blank(cells.get(count..).unwrap_or_default()) {
-                return Err(at.wrong(format!(
+                return Err(at.error(format!(
                     "found {} cells, but the header on line {} has {needed} columns: add the missing cells, or quote cells that \
                      contain {:?}",
                     cells.len(),
@@ -180,9 +180,9 @@ fn each_row(file: &TextFile<'_>, head: &Header, mut take: impl FnMut(At, &[Bytes
                 )));
             }
             if !head.is_export && cells == head.cells {
-                return Err(at.wrong("the header is repeated, as in concatenated files: remove this line"));
+                return Err(at.error("the header is repeated, as in concatenated files: remove this line"));
             }
-            take(at, &cells)?;
+            visit(at, &cells)?;
         }
         outcome.map_err(Error::File)
     })

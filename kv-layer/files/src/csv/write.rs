@@ -1,18 +1,19 @@
-//! Rows are gone through twice: for their columns, and to be written. Each outermost field is a column.
+//! Writes CSV in two passes: the first collects the columns, and the second writes the rows. Each top-level field is a
+//! column.
 
 use std::io::{BufWriter, Write};
 
 use model::Values;
 
-use super::AS_TEXT;
+use super::TEXT_SUFFIX;
 use super::cell::{Guess, Kind, needs_guard};
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
-use crate::json::{Named, Names, Object, Scanner, Text, is_utf_8};
+use crate::json::{FieldName, Names, Object, Scanner, Text, is_utf_8};
 use crate::records::LEADING_COLUMNS;
 use crate::{Result, Row, Rows};
 
 const BUFFER_BYTES: usize = 256 << 10;
-/// The bytes that put a cell in quotes: also what separates cells in other countries.
+/// Bytes that require quoting a cell, including the separators of other locales.
 const IS_SPECIAL: [bool; 256] = {
     let (mut is_special, special, mut at) = ([false; 256], b",\"\r\n;\t", 0);
     while at < special.len() {
@@ -29,7 +30,7 @@ pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<
 /// Writes the rows of a [`crate::RecordSpool`].
 pub(crate) fn write_records(rows: &mut Rows, out: impl Write) -> Result<()> {
     let mut writer = CsvWriter {
-        is_of_records: true,
+        is_topic_export: true,
         ..CsvWriter::default()
     };
     writer.split(LEADING_COLUMNS, true);
@@ -37,15 +38,15 @@ pub(crate) fn write_records(rows: &mut Rows, out: impl Write) -> Result<()> {
 }
 
 fn write_with(mut writer: CsvWriter, rows: &mut Rows, values: Values, out: impl Write) -> Result<()> {
-    rows.retain(|row| Ok(writer.note(row, values).is_some()))?;
-    writer.settle();
+    rows.retain(|row| Ok(writer.observe(row, values).is_some()))?;
+    writer.finalize_columns();
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
     let mut line = Vec::new();
-    writer.head(values, &mut line);
+    writer.write_header(values, &mut line);
     out.write_all(&line)?;
     rows.each(|row| {
         line.clear();
-        writer.line(row, values, &mut line)?;
+        writer.write_row(row, values, &mut line)?;
         Ok(out.write_all(&line)?)
     })?;
     Ok(out.flush()?)
@@ -54,35 +55,35 @@ fn write_with(mut writer: CsvWriter, rows: &mut Rows, values: Values, out: impl 
 /// The columns of an export, and buffers for one row.
 #[derive(Default)]
 struct CsvWriter {
-    /// The rows have all columns as fields, including those with reserved names, and their keys are not written.
-    is_of_records: bool,
+    /// In a topic export, reserved columns are ordinary fields of the row, and the row's key is not written.
+    is_topic_export: bool,
     names: Names,
     columns: Vec<Column>,
     has_binary_keys: bool,
     has_binary_values: bool,
-    has_ends: bool,
+    has_expiry: bool,
     has_rest: bool,
     rest: Object,
-    room: Vec<u8>,
+    scratch: Vec<u8>,
 }
 
 #[derive(Default)]
 struct Column {
-    /// What a reader makes of its cells.
+    /// The type that an import would infer from the cells.
     guess: Guess,
     has_texts: bool,
     has_others: bool,
-    /// Its cells are read as text.
+    /// Whether an import will read the column as text.
     is_text: bool,
-    /// Where its value stands in the row at hand; empty if that has none.
+    /// The byte range of this column's value in the current row. Empty if the row has none.
     span: std::ops::Range<usize>,
-    /// Whether that is a text without escapes.
+    /// Whether the current value is a string without escapes.
     is_plain: bool,
 }
 
-/// How a value stands in its cell.
+/// How a value is represented in a cell.
 enum Cell<'a> {
-    /// A cell cannot say it: `null`, the empty text, one with half a character.
+    /// A value that a cell cannot represent: `null`, the empty string, or a string with a lone surrogate.
     Empty,
     Text(&'a [u8]),
     Json(&'a [u8]),
@@ -90,10 +91,10 @@ enum Cell<'a> {
 
 impl<'a> Cell<'a> {
     #[inline]
-    fn of(value: &'a [u8], is_plain: bool, room: &'a mut Vec<u8>) -> Self {
+    fn of(value: &'a [u8], is_plain: bool, scratch: &'a mut Vec<u8>) -> Self {
         let text = match value {
             [b'"', text @ .., b'"'] if is_plain => Some(Some(text)),
-            [b'"', ..] => Text::of(value).map(|text| text.read(room)),
+            [b'"', ..] => Text::of(value).map(|text| text.read(scratch)),
             _ => None,
         };
         match text {
@@ -106,19 +107,19 @@ impl<'a> Cell<'a> {
 }
 
 impl CsvWriter {
-    /// Nothing where it is no row.
-    fn note(&mut self, row: Row<'_>, values: Values) -> Option<()> {
+    /// Updates the columns for one row. Returns `None` if the value is not a valid row.
+    fn observe(&mut self, row: Row<'_>, values: Values) -> Option<()> {
         if values == Values::Json {
             is_utf_8(row.value).then_some(())?;
             let known = self.columns.len();
             if self.split(row.value, true).is_none() {
-                self.forget_from(known);
+                self.truncate_columns(known);
                 return None;
             }
             self.has_rest |= !self.rest.is_empty();
         }
         for column in self.columns.iter_mut().filter(|column| !column.span.is_empty()) {
-            let cell = match Cell::of(&row.value[column.span.clone()], column.is_plain, &mut self.room) {
+            let cell = match Cell::of(&row.value[column.span.clone()], column.is_plain, &mut self.scratch) {
                 Cell::Empty => {
                     self.has_rest = true;
                     continue;
@@ -132,17 +133,18 @@ impl CsvWriter {
                     value
                 }
             };
-            if !column.guess.is_settled() {
-                column.guess.note(cell);
+            if !column.guess.is_final() {
+                column.guess.observe(cell);
             }
         }
         self.has_binary_keys |= row.key.is_empty() || !is_utf_8(row.key);
         self.has_binary_values |= values == Values::Bytes && !is_utf_8(row.value);
-        self.has_ends |= row.expires.is_some();
+        self.has_expiry |= row.expires.is_some();
         Some(())
     }
 
-    /// Finds the value of each column, the last where a name is repeated. Other fields get a column if they may, or go to the rest.
+    /// Locates each column's value; the last duplicate wins. Unknown fields get a new column if allowed, or else go to
+    /// `_rest`.
     fn split(&mut self, object: &[u8], may_add: bool) -> Option<()> {
         self.columns.iter_mut().for_each(|column| column.span = 0..0);
         self.rest.clear();
@@ -151,7 +153,7 @@ impl CsvWriter {
         let mut has_more = scanner.open(b'{', b'}')?;
         while has_more {
             let named = match self.names.read(&mut scanner, likely, true)? {
-                Named::Other(name) if may_add => self.add(name),
+                FieldName::Other(name) if may_add => self.add(name),
                 named => named,
             };
             let (first, start) = (scanner.peek()?, scanner.since(&begin).len());
@@ -161,54 +163,55 @@ impl CsvWriter {
             };
             let span = start..scanner.since(&begin).len();
             match named {
-                Named::Known(number) => {
+                FieldName::Known(number) => {
                     let column = &mut self.columns[number];
                     (column.span, column.is_plain, likely) = (span, is_plain, number + 1);
                 }
-                Named::Other(name) => self.rest.push(name, &object[span]),
+                FieldName::Other(name) => self.rest.push(name, &object[span]),
             }
             has_more = scanner.has_next(b'}')?;
         }
         scanner.end()
     }
 
-    fn add<'a>(&mut self, name: Text<'a>) -> Named<'a> {
-        let is_free = |name: &str| self.is_of_records || !columns::is_own(name);
-        let comes_back = |name: &str| is_free(name) && name.trim_ascii() == name && !name.ends_with(AS_TEXT);
+    fn add<'a>(&mut self, name: Text<'a>) -> FieldName<'a> {
+        let is_free = |name: &str| self.is_topic_export || !columns::is_own(name);
+        let round_trips = |name: &str| is_free(name) && name.trim_ascii() == name && !name.ends_with(TEXT_SUFFIX);
         match name.to_str() {
-            Some(name) if self.columns.len() < columns::MAX && columns::is_usable(&name) && comes_back(&name) => {
+            Some(name) if self.columns.len() < columns::MAX && columns::is_valid_name(&name) && round_trips(&name) => {
                 self.columns.push(Column::default());
-                Named::Known(self.names.add(&name))
+                FieldName::Known(self.names.add(&name))
             }
-            _ => Named::Other(name),
+            _ => FieldName::Other(name),
         }
     }
 
-    fn forget_from(&mut self, count: usize) {
+    fn truncate_columns(&mut self, count: usize) {
         self.columns.truncate(count);
         self.names.truncate(count);
     }
 
-    /// All rows were noted.
-    fn settle(&mut self) {
+    /// Finalizes the column types after the first pass.
+    fn finalize_columns(&mut self) {
         for column in &mut self.columns {
             column.is_text = column.has_texts || column.guess.kind(b',') == Kind::Text;
             self.has_rest |= column.is_text && column.has_others;
         }
     }
 
-    fn head(&self, values: Values, line: &mut Vec<u8>) {
+    fn write_header(&self, values: Values, line: &mut Vec<u8>) {
         let own = |name: &str| name.to_owned();
         let key = if self.has_binary_keys { KEY_BASE64 } else { KEY };
-        let mut names = Vec::from_iter((!self.is_of_records).then(|| own(key)));
+        let mut names = Vec::from_iter((!self.is_topic_export).then(|| own(key)));
         names.extend((values == Values::Bytes).then(|| own(if self.has_binary_values { VALUE_BASE64 } else { VALUE })));
         names.extend(self.columns.iter().enumerate().map(|(number, column)| {
-            // Also where a sheet would save it with semicolons, and its commas would be for decimals then.
+            // Infer with `;`, because a spreadsheet may save the file with semicolons, and commas would then be read as
+            // decimal separators.
             let name = self.names.get(number);
             let is_misread = column.has_texts && column.guess.kind(b';') != Kind::Text && !columns::is_own(name);
-            [name, if is_misread { AS_TEXT } else { "" }].concat()
+            [name, if is_misread { TEXT_SUFFIX } else { "" }].concat()
         }));
-        names.extend(self.has_ends.then(|| own(EXPIRES)));
+        names.extend(self.has_expiry.then(|| own(EXPIRES)));
         names.extend(self.has_rest.then(|| own(REST)));
         for name in names {
             push_text(name.as_bytes(), line);
@@ -218,8 +221,8 @@ impl CsvWriter {
         line.push(b'\n');
     }
 
-    fn line(&mut self, row: Row<'_>, values: Values, line: &mut Vec<u8>) -> Result<()> {
-        if !self.is_of_records {
+    fn write_row(&mut self, row: Row<'_>, values: Values, line: &mut Vec<u8>) -> Result<()> {
+        if !self.is_topic_export {
             push_bytes(row.key, self.has_binary_keys, line);
         }
         match values {
@@ -230,14 +233,14 @@ impl CsvWriter {
             }
         }
         for (number, column) in self.columns.iter().enumerate() {
-            if number > 0 || !self.is_of_records {
+            if number > 0 || !self.is_topic_export {
                 line.push(b',');
             }
             let value = &row.value[column.span.clone()];
             if value.is_empty() {
                 continue;
             }
-            let comes_back = match Cell::of(value, column.is_plain, &mut self.room) {
+            let round_trips = match Cell::of(value, column.is_plain, &mut self.scratch) {
                 Cell::Empty => false,
                 Cell::Text(text) => {
                     push_text(text, line);
@@ -248,11 +251,11 @@ impl CsvWriter {
                     !column.is_text
                 }
             };
-            if !comes_back {
-                self.rest.named(self.names.get(number)).extend_from_slice(value);
+            if !round_trips {
+                self.rest.field(self.names.get(number)).extend_from_slice(value);
             }
         }
-        if self.has_ends {
+        if self.has_expiry {
             line.push(b',');
             row.expires.map_or(Ok(()), |end| write!(line, "{end}"))?;
         }

@@ -69,7 +69,7 @@ pub(super) fn read_rows(
     fields: &[(String, Vec<u8>)],
 ) -> Result<()> {
     (importer.read.origin, importer.read.missing) = (file.origin()?, file.missing()?);
-    let limit = importer.reading.page_limit(importer.read.origin.as_ref())?;
+    let limit = importer.options.page_limit(importer.read.origin.as_ref())?;
     let mut extended = Object::default();
     let notes = file.read(limit, |at, object| {
         if fields.is_empty() {
@@ -78,7 +78,7 @@ pub(super) fn read_rows(
         extended.clear();
         extended.push_all(object);
         for (name, value) in fields {
-            extended.named(name).extend_from_slice(value);
+            extended.field(name).extend_from_slice(value);
         }
         importer.take(at, extended.close())
     })?;

@@ -9,13 +9,13 @@ use crate::field_types::FieldType;
 use crate::json::{Number, push_text};
 use crate::{Error, FieldTypes, Result};
 
-/// The folder name's value for `null`.
+/// The partition value that stands for `null`.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The partition fields of one file: names, and values unless they are `null`.
 type Partition = Vec<(String, Option<String>)>;
 
-/// The same with values as JSON.
+/// Partition fields with their values encoded as JSON.
 type Fields = Vec<(String, Vec<u8>)>;
 
 /// The partition fields of each file.
@@ -34,8 +34,8 @@ pub(super) fn fields(paths: &[String], texts: &[String], in_table: &FieldTypes) 
         )));
     }
     let not_all = |fits: fn(&str) -> bool| -> HashSet<&String> {
-        let misfits = all().filter(|(_, value)| value.as_deref().is_some_and(|value| !fits(value)));
-        misfits.map(|(name, _)| name).collect()
+        let mismatches = all().filter(|(_, value)| value.as_deref().is_some_and(|value| !fits(value)));
+        mismatches.map(|(name, _)| name).collect()
     };
     let not_integers = not_all(|value| {
         let number = Number::of(value.as_bytes());

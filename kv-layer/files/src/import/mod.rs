@@ -1,4 +1,5 @@
-//! From a file to rows. Each format gives its rows as JSON objects with a field for each column; [`row_builder`] finds key and value in them.
+//! Imports a file as rows. Each format produces JSON objects with one field per column, from which [`row_builder`]
+//! extracts the key and value.
 
 mod folder;
 mod generated_keys;
@@ -16,39 +17,38 @@ use row_builder::RowBuilder;
 pub use stream::copy_stream;
 
 use crate::csv::{CsvReader, Header};
-use crate::layout::KEYS;
+use crate::layout::KEY_SETTING;
 use crate::split::RecordLimit;
 use crate::text_file::TextFile;
 use crate::{
     At, Charset, Decimal, Error, FieldTypes, Format, Layout, Origin, Result, Settings, Spool, json_lines, parquet,
 };
 
-/// So many bytes tell the format of a file.
-const BEGINNING_BYTES: u64 = 4096;
+/// Number of leading bytes used to detect the format.
+const SNIFF_BYTES: u64 = 4096;
 
 /// How a file is imported.
 #[derive(Debug, Clone)]
 pub struct ImportOptions {
-    /// Its format; else its first bytes say it.
+    /// If `None`, the format is detected from the first bytes.
     pub format: Option<Format>,
-    /// The columns that make the key; else it has those of an export.
+    /// The key columns. If empty, the `_key` or `_key_base64` column of an export is used.
     pub keys: Vec<String>,
-    /// Columns of CSV that are text, whatever they look like.
+    /// CSV columns to read as text, without type inference.
     pub texts: Vec<String>,
-    /// What separates the cells of CSV; else its first lines say it.
+    /// The CSV separator. If `None`, it is detected from the first lines.
     pub separator: Option<u8>,
-    /// The table that the rows are for.
     pub destination: Destination,
-    /// Where they are kept meanwhile.
+    /// The directory for temporary files.
     pub folder: PathBuf,
-    /// Rows that have ended at this time are none.
+    /// The current time. Rows that have expired by then are skipped.
     pub now_ms: i64,
 }
 
 impl ImportOptions {
-    /// The limit that the size of a Parquet page follows.
+    /// The record size limit from which the maximum Parquet page size is derived.
     pub(crate) fn page_limit(&self, origin: Option<&Origin>) -> Result<RecordLimit> {
-        let layout = Layout::of(&settings::of_table(self, origin, false), 1)?;
+        let layout = Layout::of(&settings::for_table(self, origin, false), 1)?;
         Ok(RecordLimit::for_topic(layout.most_bytes))
     }
 }
@@ -57,7 +57,7 @@ impl ImportOptions {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct FileImport {
-    /// The options that an import from a database has, too.
+    /// The options shared with database imports.
     pub options: ImportOptions,
     /// The decimal separator of CSV; by default it is detected.
     pub decimal: Option<Decimal>,
@@ -67,59 +67,59 @@ pub struct FileImport {
     pub generates_keys: bool,
 }
 
-/// The table that rows are for.
+/// The table that rows are imported into.
 #[derive(Debug, Clone)]
 pub enum Destination {
-    /// It is there, with these settings.
+    /// An existing table with these settings.
     Existing(Settings),
-    /// It is made as the file says, but with these.
+    /// A new table. These settings override those in the file.
     New(Settings),
 }
 
-/// A file whose rows all fit their table.
+/// The validated rows of an import.
 #[derive(Debug)]
 pub struct Read {
-    /// Its rows.
     pub spool: Spool,
-    /// How many they are, with those that a later one replaces.
+    /// Number of rows, including those that a later row with the same key replaces.
     pub count: u64,
-    /// Rows that are none, since they have ended.
+    /// Number of rows that were skipped because they have expired.
     pub ended: u64,
-    /// What it says of the table that it was made of.
+    /// Metadata of the table that the file was exported from.
     pub origin: Option<Origin>,
-    /// How many keys of that table it lacks, because they were skipped when it was exported.
+    /// Number of the source table's keys that the export skipped.
     pub missing: u64,
-    /// The settings that the table has, or is to have.
+    /// The settings of the existing table, or those to create it with.
     pub settings: Settings,
-    /// What was decided on the way that its user should know.
+    /// Warnings for the user about decisions made during the import.
     pub notes: Vec<String>,
 }
 
 /// Reads and checks all rows of a file.
-pub fn read(file: File, reading: &ImportOptions) -> Result<Read> {
-    read_with_types(file, reading, FieldTypes::default(), None)
+pub fn read(file: File, options: &ImportOptions) -> Result<Read> {
+    read_with_types(file, options, FieldTypes::default(), None)
 }
 
-/// The same for a table whose rows have these types. CSV columns take them or are refused. JSON and Parquet have types of their own,
-/// so a difference is only noted. Without `decimal`, the cells of CSV show their decimal separator.
+/// Like [`read`], for a table whose fields have the types `in_table`. CSV columns must match them. JSON and Parquet
+/// have their own types, so a mismatch is only a warning. If `decimal` is `None`, the CSV decimal separator is
+/// detected.
 pub fn read_with_types(
     file: File,
-    reading: &ImportOptions,
+    options: &ImportOptions,
     in_table: FieldTypes,
     decimal: Option<Decimal>,
 ) -> Result<Read> {
-    let mut import = FileImport::new(reading.clone());
+    let mut import = FileImport::new(options.clone());
     import.decimal = decimal;
     import.read(file, in_table)
 }
 
 /// The columns for which a file gives no type: those of CSV that are not declared as text.
-pub fn untyped_columns(file: &File, reading: &ImportOptions) -> Result<Vec<String>> {
-    FileImport::new(reading.clone()).untyped_columns(file)
+pub fn untyped_columns(file: &File, options: &ImportOptions) -> Result<Vec<String>> {
+    FileImport::new(options.clone()).untyped_columns(file)
 }
 
 impl FileImport {
-    /// An import that detects everything else, and takes its keys from the file.
+    /// Creates an import that detects the encoding and decimal separator, and takes its keys from the file.
     pub fn new(options: ImportOptions) -> Self {
         FileImport {
             options,
@@ -167,7 +167,7 @@ impl FileImport {
         if format == Format::JsonLines {
             importer.in_table = in_table;
             json_lines::read(&text, |at, object| importer.take(at, object))?;
-        } else if let Some(csv) = CsvReader::survey(&text, self, &in_table, &mut importer.read.notes)? {
+        } else if let Some(csv) = CsvReader::infer_types(&text, self, &in_table, &mut importer.read.notes)? {
             importer.keys = csv.keys().to_vec();
             csv.read(|at, object| importer.take(at, object))?;
         }
@@ -184,42 +184,41 @@ fn on_parquet_stack<T: Send>(file: File, read: impl FnOnce(File) -> Result<T> + 
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(parquet::stack_bytes(&file));
         let read = thread.spawn_scoped(scope, || read(file))?.join();
-        // Parquet's library panics at some kinds of damage.
+        // The `parquet` crate panics on some corrupt files.
         read.unwrap_or_else(|_| Err(Error::File("the file is corrupt: export it again".to_owned())))
     })
 }
 
-fn format_of(mut file: &File, reading: &ImportOptions) -> Result<Format> {
-    let mut beginning = Vec::new();
+fn format_of(mut file: &File, options: &ImportOptions) -> Result<Format> {
+    let mut prefix = Vec::new();
     file.rewind()?;
-    file.take(BEGINNING_BYTES).read_to_end(&mut beginning)?;
-    reading.format.map_or_else(|| Format::of_beginning(&beginning), Ok)
+    file.take(SNIFF_BYTES).read_to_end(&mut prefix)?;
+    options.format.map_or_else(|| Format::detect(&prefix), Ok)
 }
 
 /// Validates and spools the rows of a file or a database table.
 pub struct Importer<'r> {
-    reading: &'r ImportOptions,
+    options: &'r ImportOptions,
     keys: Vec<String>,
     /// The keys of the current file, if they are generated.
     generated: Option<GeneratedKeys>,
-    /// From the first object on, which tells a table of bytes.
+    /// Created at the first row, which shows whether the values are raw bytes.
     builder: Option<RowBuilder>,
-    /// Rows that differ from these types are noted.
+    /// The existing table's field types. A mismatch produces a warning.
     in_table: FieldTypes,
     read: Read,
 }
 
 impl<'r> Importer<'r> {
-    /// One without rows.
-    pub fn new(reading: &'r ImportOptions) -> Result<Self> {
+    pub fn new(options: &'r ImportOptions) -> Result<Self> {
         Ok(Importer {
-            reading,
-            keys: reading.keys.clone(),
+            options,
+            keys: options.keys.clone(),
             generated: None,
             builder: None,
             in_table: FieldTypes::default(),
             read: Read {
-                spool: Spool::new(&reading.folder, reading.now_ms)?,
+                spool: Spool::new(&options.folder, options.now_ms)?,
                 count: 0,
                 ended: 0,
                 origin: None,
@@ -230,7 +229,7 @@ impl<'r> Importer<'r> {
         })
     }
 
-    /// There are no more objects.
+    /// Call after the last row.
     pub fn finish(mut self) -> Read {
         if self.builder.is_none() {
             self.read.settings = self.settings(false);
@@ -238,12 +237,12 @@ impl<'r> Importer<'r> {
         self.read
     }
 
-    /// Checks and keeps a row: an object with a field for each column.
+    /// Validates and spools a row, given as a JSON object with one field per column.
     pub fn take(&mut self, at: At, object: &[u8]) -> Result<()> {
         let builder = match &mut self.builder {
             Some(builder) => builder,
             None => {
-                let is_bytes = self.keys.is_empty() && self.generated.is_none() && row_builder::is_of_bytes(object);
+                let is_bytes = self.keys.is_empty() && self.generated.is_none() && row_builder::is_bytes_row(object);
                 self.read.settings = self.settings(is_bytes);
                 let layout = Layout::of(&self.read.settings, 1)?;
                 settings::check_values(&layout, self.read.origin.as_ref(), is_bytes)?;
@@ -251,7 +250,7 @@ impl<'r> Importer<'r> {
             }
         };
         let (read, generated) = (&mut self.read, self.generated.as_mut().map(GeneratedKeys::next_key));
-        let row = builder.row(object, generated).map_err(|problem| at.wrong(problem))?;
+        let row = builder.row(object, generated).map_err(|problem| at.error(problem))?;
         if !self.in_table.is_empty() {
             let conflicts = self.in_table.take_conflicts(row.value).into_iter();
             read.notes
@@ -268,8 +267,8 @@ impl<'r> Importer<'r> {
         let mut origin = self.read.origin.clone();
         // The key type of an exported table does not apply to generated keys.
         if let (Some(origin), Some(_)) = (&mut origin, &self.generated) {
-            origin.settings.remove(KEYS);
+            origin.settings.remove(KEY_SETTING);
         }
-        settings::of_table(self.reading, origin.as_ref(), is_bytes)
+        settings::for_table(self.options, origin.as_ref(), is_bytes)
     }
 }

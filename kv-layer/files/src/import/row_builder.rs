@@ -12,30 +12,30 @@ use crate::error::{listed, quoted};
 use crate::json::{self, Number, Object, Text};
 use crate::{Layout, Row};
 
-/// Bytes of a batch beside the key and value of its only record, at least.
-const FRAME_BYTES: usize = 68;
+/// Minimum size of a one-record batch, excluding the key and value.
+const BATCH_OVERHEAD_BYTES: usize = 68;
 
 type Field<'a> = (Text<'a>, &'a [u8]);
 
 /// Builds rows for one table.
 pub(super) struct RowBuilder {
     layout: Layout,
-    /// The columns that make the key, which stay in the value.
+    /// The key columns. They also remain in the value.
     keys: Vec<String>,
     key: Vec<u8>,
     object: Object,
     bytes: Vec<u8>,
 }
 
-/// The fields of an object by what they are for. One that is `null` counts only as a field of the value.
+/// An object's fields, split into reserved columns and value fields. A reserved column that is `null` counts as absent.
 #[derive(Default)]
-struct Parts<'a> {
-    own: Vec<(Cow<'a, str>, &'a [u8])>,
+struct SplitFields<'a> {
+    reserved: Vec<(Cow<'a, str>, &'a [u8])>,
     fields: Vec<Field<'a>>,
 }
 
-/// Whether an object has no other columns than the export of a table of bytes.
-pub(super) fn is_of_bytes(object: &[u8]) -> bool {
+/// Whether the object has only the columns that an export of a `kv.value=bytes` table has.
+pub(super) fn is_bytes_row(object: &[u8]) -> bool {
     let mut names = Vec::new();
     json::each_field(object, |name, _| names.push(name.to_str().unwrap_or_default()));
     names.iter().all(|name| columns::is_own(name)) && names.iter().any(|name| name == VALUE || name == VALUE_BASE64)
@@ -52,14 +52,16 @@ impl RowBuilder {
         }
     }
 
-    /// The row, or what is wrong and what to do.
+    /// Builds the row. An error describes the problem and how to fix it.
     pub(super) fn row(&mut self, object: &[u8], generated_key: Option<String>) -> Result<Row<'_>, String> {
         let is_generated = generated_key.is_some();
-        let parts = self.parts(object, self.keys.is_empty() && !is_generated)?;
+        let parts = self.split_fields(object, self.keys.is_empty() && !is_generated)?;
         self.key = match generated_key {
             Some(key) => key.into_bytes(),
-            None if self.keys.is_empty() => parts.bytes([KEY, KEY_BASE64])?.ok_or_else(|| parts.without_key())?,
-            None => self.joined(&parts)?,
+            None if self.keys.is_empty() => parts
+                .bytes([KEY, KEY_BASE64])?
+                .ok_or_else(|| parts.missing_key_error())?,
+            None => self.join_key(&parts)?,
         };
         self.layout
             .keys
@@ -87,40 +89,43 @@ impl RowBuilder {
                 &self.bytes
             }
         };
-        let (size, most) = (self.key.len() + value.len() + FRAME_BYTES, self.layout.most_bytes);
-        if size > most {
+        let (size, limit) = (
+            self.key.len() + value.len() + BATCH_OVERHEAD_BYTES,
+            self.layout.most_bytes,
+        );
+        if size > limit {
             return Err(format!(
-                "the record is {size} bytes, but the table's max.message.bytes is {most}: raise it (for a new table, with --config)"
+                "the record is {size} bytes, but the table's max.message.bytes is {limit}: raise it (for a new table, with --config)"
             ));
         }
         Ok(Row {
             key: &self.key,
             value,
-            expires: parts.get(EXPIRES).map(end).transpose()?,
+            expires: parts.get(EXPIRES).map(parse_expiry).transpose()?,
         })
     }
 
-    fn parts<'a>(&self, object: &'a [u8], uses_key_column: bool) -> Result<Parts<'a>, String> {
+    fn split_fields<'a>(&self, object: &'a [u8], uses_key_column: bool) -> Result<SplitFields<'a>, String> {
         let text = str::from_utf8(object)
             .map_err(|_| "invalid UTF-8: specify the file's encoding with --encoding, such as windows-1252")?;
-        let is_own = |name: &str| match name {
+        let is_reserved = |name: &str| match name {
             KEY | KEY_BASE64 => uses_key_column,
             VALUE | VALUE_BASE64 => self.layout.values == Values::Bytes,
             _ => columns::is_own(name),
         };
-        let mut parts = Parts::default();
+        let mut parts = SplitFields::default();
         let read = json::each_field(object, |name, value| match name.to_str() {
-            Some(name) if is_own(&name) => parts.own.extend((value != b"null").then_some((name, value))),
+            Some(name) if is_reserved(&name) => parts.reserved.extend((value != b"null").then_some((name, value))),
             _ => parts.fields.push((name, value)),
         });
-        read.map(|()| parts).ok_or_else(|| no_object(text))
+        read.map(|()| parts).ok_or_else(|| not_object_error(text))
     }
 
-    /// The key of the columns that were named. Several are joined as Rust types join theirs.
-    fn joined(&self, parts: &Parts<'_>) -> Result<Vec<u8>, String> {
+    /// Builds the key from the key columns. A composite key is encoded as in the typed Rust API.
+    fn join_key(&self, parts: &SplitFields<'_>) -> Result<Vec<u8>, String> {
         let mut fields = Vec::new();
         for key in &self.keys {
-            let field = find(&parts.fields, key).and_then(plain);
+            let field = find(&parts.fields, key).and_then(scalar_text);
             let field = field.filter(|field| !field.is_empty()).ok_or_else(|| {
                 let (key, names) = (quoted(key), parts.names());
                 format!(
@@ -137,20 +142,23 @@ impl RowBuilder {
     }
 }
 
-impl<'a> Parts<'a> {
+impl<'a> SplitFields<'a> {
     fn get(&self, name: &str) -> Option<&'a [u8]> {
-        self.own.iter().rfind(|(own, _)| own == name).map(|(_, value)| *value)
+        self.reserved
+            .iter()
+            .rfind(|(own, _)| own == name)
+            .map(|(_, value)| *value)
     }
 
     fn bytes(&self, [as_text, as_base64]: [&str; 2]) -> Result<Option<Vec<u8>>, String> {
         let wrong =
             |name: &str, value: &[u8], what: &str| format!("{name} contains {}, which is not {what}", quoted(value));
         match (self.get(as_text), self.get(as_base64)) {
-            (Some(value), _) => match plain(value) {
+            (Some(value), _) => match scalar_text(value) {
                 Some(text) => Ok(Some(text.into_owned().into_bytes())),
                 None => Err(wrong(as_text, value, "a string or number")),
             },
-            (None, Some(value)) => match plain(value).and_then(|text| columns::from_base64(&text)) {
+            (None, Some(value)) => match scalar_text(value).and_then(|text| columns::from_base64(&text)) {
                 Some(bytes) => Ok(Some(bytes)),
                 None => Err(wrong(as_base64, value, "base64")),
             },
@@ -158,7 +166,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// The value for a table of bytes.
+    /// The value for a `kv.value=bytes` table.
     fn value(&self, keys: &[String]) -> Result<Vec<u8>, String> {
         let is_key = |name: &Text<'_>| name.to_str().is_some_and(|name| keys.iter().any(|key| *key == name));
         match self.fields.iter().all(|(name, _)| is_key(name)) {
@@ -171,13 +179,14 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// Writes the fields of the value. One of the rest stands for its column, unless that was changed since the export.
+    /// Writes the value's fields. A field in `_rest` overrides its column, unless the column was edited after the
+    /// export.
     fn merge(&self, out: &mut Object) -> Result<(), String> {
         let Some(rest) = self.get(REST) else {
             self.fields.iter().for_each(|(name, value)| out.push(*name, value));
             return Ok(());
         };
-        // A program that knows no JSON has made a text of it.
+        // A tool without a JSON type may have turned `_rest` into a string.
         let as_text = Text::of(rest).and_then(Text::to_str);
         let rest = as_text.as_deref().map_or(rest, str::as_bytes);
         let mut others: Vec<Option<Field<'_>>> = Vec::new();
@@ -187,14 +196,14 @@ impl<'a> Parts<'a> {
                 quoted(rest)
             )
         })?;
-        let places = others.iter().flatten().enumerate();
-        let places: HashMap<_, _> = places
-            .filter_map(|(place, (name, _))| Some((name.to_str()?, place)))
+        let indexes = others.iter().flatten().enumerate();
+        let indexes: HashMap<_, _> = indexes
+            .filter_map(|(index, (name, _))| Some((name.to_str()?, index)))
             .collect();
         for (name, value) in &self.fields {
-            let place = name.to_str().and_then(|name| places.get(&*name).copied());
-            match place.and_then(|place| others[place].take()) {
-                Some((_, exact)) if shows(value, exact) => out.push(*name, exact),
+            let index = name.to_str().and_then(|name| indexes.get(&*name).copied());
+            match index.and_then(|index| others[index].take()) {
+                Some((_, exact)) if is_export_of(value, exact) => out.push(*name, exact),
                 _ => out.push(*name, value),
             }
         }
@@ -205,7 +214,7 @@ impl<'a> Parts<'a> {
         Ok(())
     }
 
-    fn without_key(&self) -> String {
+    fn missing_key_error(&self) -> String {
         format!(
             "missing {KEY}: specify the key column with --key COLUMN, or use --generate-key; the row has {}",
             self.names()
@@ -241,16 +250,16 @@ fn find<'a>(fields: &[Field<'a>], path: &str) -> Option<&'a [u8]> {
     })
 }
 
-/// What a text or a number says.
-fn plain(value: &[u8]) -> Option<Cow<'_, str>> {
+/// Returns the text of a JSON string or number.
+fn scalar_text(value: &[u8]) -> Option<Cow<'_, str>> {
     match Number::of(value) {
         Some(_) => str::from_utf8(value).ok().map(Cow::Borrowed),
         None => Text::of(value)?.to_str(),
     }
 }
 
-fn end(value: &[u8]) -> Result<i64, String> {
-    let ms = plain(value).and_then(|text| {
+fn parse_expiry(value: &[u8]) -> Result<i64, String> {
+    let ms = scalar_text(value).and_then(|text| {
         let time = || text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
         text.parse().ok().or_else(time)
     });
@@ -260,31 +269,31 @@ fn end(value: &[u8]) -> Result<i64, String> {
     })
 }
 
-/// Whether a column has what an export writes for this value: the same but for `null`s, or the value as a text.
-fn shows(column: &[u8], exact: &[u8]) -> bool {
-    fn loosely(value: Value) -> Value {
+/// Whether `column` is what an export writes for `exact`: the same value apart from `null`s, or its JSON as a string.
+fn is_export_of(column: &[u8], exact: &[u8]) -> bool {
+    fn normalize(value: Value) -> Value {
         match value {
             Value::Number(number) => number.as_f64().into(),
-            Value::Array(elements) => elements.into_iter().map(loosely).collect(),
+            Value::Array(elements) => elements.into_iter().map(normalize).collect(),
             Value::Object(fields) => {
                 let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
-                Value::Object(fields.map(|(name, value)| (name, loosely(value))).collect())
+                Value::Object(fields.map(|(name, value)| (name, normalize(value))).collect())
             }
             other => other,
         }
     }
-    let read = |json: &[u8]| serde_json::from_slice(json).ok().map(loosely);
+    let read = |json: &[u8]| serde_json::from_slice(json).ok().map(normalize);
     let as_text = Text::of(column).and_then(Text::to_str);
-    // What is too deep or too odd to be read stood in its column as it is.
+    // If neither parses (too deeply nested, for example), the export wrote the value to its column unchanged.
     column == b"null" || as_text.is_some_and(|text| text.as_bytes() == exact) || read(column) == read(exact)
 }
 
-fn no_object(text: &str) -> String {
-    let why = match serde_json::from_str::<serde::de::IgnoredAny>(text) {
+fn not_object_error(text: &str) -> String {
+    let detail = match serde_json::from_str::<serde::de::IgnoredAny>(text) {
         Ok(_) => String::new(),
         Err(problem) => {
-            let said = problem.to_string();
-            let what = said.split(" at line ").next().unwrap_or_default();
+            let message = problem.to_string();
+            let what = message.split(" at line ").next().unwrap_or_default();
             match problem.line() {
                 0 | 1 => format!(" ({what}, at column {})", problem.column()),
                 line => format!(" ({what}, on line {line} of the object)"),
@@ -292,7 +301,7 @@ fn no_object(text: &str) -> String {
         }
     };
     format!(
-        "{} is not a JSON object{why}: correct or remove it",
+        "{} is not a JSON object{detail}: correct or remove it",
         quoted(text.trim_end())
     )
 }

@@ -1,43 +1,43 @@
-//! The settings of the table that a file's rows are for.
+//! Determines the settings of an import's destination table.
 
 use model::Values;
 
 use crate::columns::VALUE;
-use crate::layout::{KEYS, VALUES, has_schemas};
+use crate::layout::{KEY_SETTING, VALUE_SETTING, has_schemas};
 use crate::{Destination, Error, ImportOptions, Layout, Origin, Result, Settings};
 
-/// What a broker gives a table that is made by a write to it.
-const NEW_TABLE: [(&str, &str); 4] = [
+/// The settings that a broker uses when it auto-creates a table.
+const NEW_TABLE_DEFAULTS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "uncompressed"),
     ("kv.enable", "true"),
     ("segment.bytes", "104857600"),
 ];
-/// These fit the brokers of one cluster, and stay there.
-const OF_THE_CLUSTER: [&str; 3] = [
+/// Settings that are specific to the source cluster, and are not imported.
+const CLUSTER_SPECIFIC: [&str; 3] = [
     "min.insync.replicas",
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
 ];
 
-/// `is_bytes`: the file has the columns of a table of bytes. Rows for a table with schemas are JSON, which a broker has to encode, unless
-/// they are of a snapshot of such a table.
-pub(super) fn of_table(reading: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
-    let mut settings = as_given(reading, origin, is_bytes);
+/// `is_bytes` means that the file has the columns of a `kv.value=bytes` table. Rows for a `kv.value=schema` table are
+/// read as JSON for the broker to encode, unless they come from a snapshot of such a table.
+pub(super) fn for_table(options: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+    let mut settings = merged_settings(options, origin, is_bytes);
     if has_schemas(&settings) && !origin.is_some_and(|origin| has_schemas(&origin.settings)) {
-        settings.remove(VALUES);
+        settings.remove(VALUE_SETTING);
     }
     settings
 }
 
-/// Refuses values that are bytes for a table that takes JSON: each row would be an object with that column for its only field.
+/// Rejects binary values for a JSON table, where each row would become an object with only a `_value` field.
 pub(super) fn check_values(table: &Layout, origin: Option<&Origin>, is_bytes: bool) -> Result<()> {
-    let was = origin.map(|origin| &origin.settings);
-    let was_bytes = was
-        .and_then(|was| was.get(VALUES))
+    let source = origin.map(|origin| &origin.settings);
+    let was_bytes = source
+        .and_then(|source| source.get(VALUE_SETTING))
         .is_some_and(|values| values.trim() == "bytes");
     Err(Error::File(match table.values {
-        Values::Json if was.is_some_and(has_schemas) => {
+        Values::Json if source.is_some_and(has_schemas) => {
             "the file is a snapshot of a table with kv.value=schema, whose values are encoded, but this table takes JSON: \
              restore it as a new table, and run `weir kv export` on that to get JSON"
                 .to_owned()
@@ -50,23 +50,23 @@ pub(super) fn check_values(table: &Layout, origin: Option<&Origin>, is_bytes: bo
     }))
 }
 
-fn as_given(reading: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
-    let given = match &reading.destination {
+fn merged_settings(options: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+    let given = match &options.destination {
         Destination::Existing(settings) => return settings.clone(),
         Destination::New(given) => given,
     };
-    let mut settings: Settings = NEW_TABLE
+    let mut settings: Settings = NEW_TABLE_DEFAULTS
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .into();
     match origin {
         Some(origin) => settings.extend(origin.settings.clone()),
-        None => settings.extend(is_bytes.then(|| (VALUES.to_owned(), "bytes".to_owned()))),
+        None => settings.extend(is_bytes.then(|| (VALUE_SETTING.to_owned(), "bytes".to_owned()))),
     }
-    settings.retain(|name, _| !OF_THE_CLUSTER.contains(&name.as_str()));
-    match reading.keys.len() {
+    settings.retain(|name, _| !CLUSTER_SPECIFIC.contains(&name.as_str()));
+    match options.keys.len() {
         0 => None,
-        1 => settings.remove(KEYS),
-        several => settings.insert(KEYS.to_owned(), vec!["string"; several].join("/")),
+        1 => settings.remove(KEY_SETTING),
+        several => settings.insert(KEY_SETTING.to_owned(), vec!["string"; several].join("/")),
     };
     settings.extend(given.clone());
     settings

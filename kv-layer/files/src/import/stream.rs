@@ -10,12 +10,12 @@ use crate::split::{self, Objects, Rows};
 use crate::text_file::TextFile;
 use crate::{Error, Format, Result, scratch};
 
-/// This many bytes contain the header of a CSV file in any encoding.
+/// Large enough to contain a CSV header in any encoding.
 const PREFIX_BYTES: u64 = 2 << 20;
 
 /// Returns a copy of the stream. An oversized record of CSV or JSON ends the copying, so it cannot fill the temporary folder.
-pub fn copy_stream(source: impl Read, reading: &ImportOptions) -> Result<File> {
-    FileImport::new(reading.clone()).copy_stream(source)
+pub fn copy_stream(source: impl Read, options: &ImportOptions) -> Result<File> {
+    FileImport::new(options.clone()).copy_stream(source)
 }
 
 impl FileImport {
@@ -40,13 +40,13 @@ impl FileImport {
             (Some(text), Some(head)) => {
                 let rows = Rows::new(head.separator, SOURCE);
                 let mut rows = rows.with_unchecked_lines(u64::MAX);
-                split::each_of(text.decode(all), |chunk| {
+                split::for_each_chunk(text.decode(all), |chunk| {
                     rows.push(chunk, &mut Vec::new()).map_err(Error::File)
                 })?;
             }
             (Some(text), None) if format == Format::JsonLines => {
                 let mut objects = Objects::new(SOURCE);
-                split::each_of(text.decode(all), |chunk| {
+                split::for_each_chunk(text.decode(all), |chunk| {
                     objects.push(chunk).map(drop).map_err(Error::File)
                 })?;
             }

@@ -5,9 +5,9 @@ mod names;
 pub(crate) use model::json::{
     DECIMAL_DIGITS, Number, Scanner, Text, each_field, is_object, is_utf_8, is_value, push_text,
 };
-pub(crate) use names::{Named, Names};
+pub(crate) use names::{FieldName, Names};
 
-/// An object that is being written.
+/// A builder for a JSON object.
 #[derive(Debug, Default)]
 pub(crate) struct Object(Vec<u8>);
 
@@ -20,8 +20,8 @@ impl Object {
         self.0.is_empty()
     }
 
-    /// Begins a field; its value is to be written to what is returned.
-    pub(crate) fn named(&mut self, name: &str) -> &mut Vec<u8> {
+    /// Starts a field, and returns the buffer to write its value to.
+    pub(crate) fn field(&mut self, name: &str) -> &mut Vec<u8> {
         self.separate();
         push_text(name, &mut self.0);
         self.0.push(b':');
@@ -46,7 +46,7 @@ impl Object {
         }
     }
 
-    /// Its text. It has to be cleared before it gets fields again.
+    /// Closes the object and returns its text. Call `clear` before reusing the builder.
     pub(crate) fn close(&mut self) -> &mut [u8] {
         if self.0.is_empty() {
             self.0.push(b'{');

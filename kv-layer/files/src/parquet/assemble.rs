@@ -1,4 +1,4 @@
-//! Puts the rows of a file together of its columns, as JSON. Lists may have any of the forms that Parquet has had.
+//! Reassembles JSON rows from Parquet columns. Supports the standard and the legacy list encodings.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use parquet::basic::{ConvertedType, LogicalType, Repetition};
 use parquet::schema::types::{Type, TypePtr};
 
 use super::Spelling;
-use super::column_reader::{Leaf, Stored};
+use super::column_reader::{Leaf, RawValue};
 use super::logical_type::ValueType;
 use crate::columns::{EXPIRES, KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
@@ -15,115 +15,116 @@ use crate::json::push_text;
 use crate::split::RecordLimit;
 use crate::{Error, Result};
 
-/// The most groups that lie within each other.
-const DEEPEST: usize = 100;
+/// Maximum nesting of groups.
+const MAX_DEPTH: usize = 100;
 
-/// A place of the rows.
+/// A node of the schema tree.
 #[derive(Debug)]
 pub(super) struct Node {
-    form: Form,
+    form: NodeKind,
     columns: Range<usize>,
-    /// Below this level of definition it is `null`.
-    defined: i16,
+    /// The value is `null` if its definition level is below this.
+    def_level: i16,
 }
 
 #[derive(Debug)]
-enum Form {
-    /// With its name.
+enum NodeKind {
+    /// The column's type and name.
     Leaf(ValueType, String),
     Struct(Vec<Field>),
-    /// With the level of repetition of all elements but the first. It is empty at the level of its own definition.
+    /// The element, and the repetition level of all elements but the first. The list is empty if the definition level
+    /// equals the node's own.
     List(Box<Node>, i16),
-    /// The same, of keys and values.
+    /// Like `List`, with a key and a value per entry.
     Map(Box<[Node; 2]>, i16),
 }
 
 #[derive(Debug)]
 struct Field {
-    /// As JSON, with its colon.
+    /// The name as a JSON string, followed by a colon.
     name: Vec<u8>,
-    is_left_out: bool,
+    omit_if_null: bool,
     node: Node,
 }
 
-/// Goes through a schema, in the order of its columns.
+/// Builds the node tree by walking a schema in column order.
 struct Planner<'s> {
-    spelling: &'s Spelling,
+    hints: &'s Spelling,
     path: Vec<String>,
     columns: usize,
 }
 
-/// Levels of definition and repetition, and how many groups lie around.
+/// The definition level, repetition level and nesting depth of a node.
 #[derive(Debug, Clone, Copy, Default)]
 struct Levels {
-    defined: i16,
-    lists: i16,
+    def_level: i16,
+    rep_level: i16,
     depth: usize,
 }
 
 impl Levels {
-    fn within(self, field: &Type) -> Self {
+    fn descend(self, field: &Type) -> Self {
         Levels {
-            defined: self.defined + i16::from(repetition(field) != Repetition::REQUIRED),
-            lists: self.lists + i16::from(repetition(field) == Repetition::REPEATED),
+            def_level: self.def_level + i16::from(repetition(field) != Repetition::REQUIRED),
+            rep_level: self.rep_level + i16::from(repetition(field) == Repetition::REPEATED),
             depth: self.depth + 1,
         }
     }
 }
 
 impl Planner<'_> {
-    /// A field, which is a list of its values where it is repeated.
+    /// Plans a field. A repeated field becomes a list.
     fn field(&mut self, field: &Type, outside: Levels) -> Result<Node> {
-        let inside = outside.within(field);
+        let inside = outside.descend(field);
         let value = self.value(field, inside)?;
         Ok(match repetition(field) {
             Repetition::REPEATED => Node {
                 columns: value.columns.clone(),
-                form: Form::List(Box::new(value), inside.lists),
-                defined: outside.defined,
+                form: NodeKind::List(Box::new(value), inside.rep_level),
+                def_level: outside.def_level,
             },
             _ => value,
         })
     }
 
-    /// One value of a field.
+    /// Plans a single value of a field, ignoring its repetition.
     fn value(&mut self, field: &Type, levels: Levels) -> Result<Node> {
         let (first, info) = (self.columns, field.get_basic_info());
         let name = || quoted(self.path.join("."));
-        let refused = |what: &str| Error::File(format!("column {} {what}: rewrite the file without it", name()));
+        let unsupported = |what: &str| Error::File(format!("column {} {what}: rewrite the file without it", name()));
         if let Type::GroupType { fields, .. } = field
-            && let Some(twin) = duplicate_name(fields)
+            && let Some(duplicate) = duplicate_name(fields)
         {
             return Err(Error::File(format!(
                 "two columns are named {}: rename one",
-                quoted(twin)
+                quoted(duplicate)
             )));
         }
         let form = match field {
-            _ if levels.depth > DEEPEST => return Err(refused("is nested too deeply")),
+            _ if levels.depth > MAX_DEPTH => return Err(unsupported("is nested too deeply")),
             _ if matches!(info.logical_type_ref(), Some(LogicalType::Variant(_))) => {
-                return Err(refused("is a VARIANT, which is supported only when cast to JSON"));
+                return Err(unsupported("is a VARIANT, which is supported only when cast to JSON"));
             }
             Type::PrimitiveType { .. } => {
                 self.columns += 1;
                 let value_type = match ValueType::of(field) {
-                    ValueType::Plain if self.spelling.whole.contains(&self.path) => ValueType::Whole,
-                    ValueType::Moment { per_second, .. } if self.path == [EXPIRES] => {
+                    ValueType::Plain if self.hints.whole.contains(&self.path) => ValueType::TrimmedFloat,
+                    ValueType::Timestamp { per_second, .. } if self.path == [EXPIRES] => {
                         ValueType::Milliseconds { per_second }
                     }
                     value_type => value_type,
                 };
-                Form::Leaf(value_type, name())
+                NodeKind::Leaf(value_type, name())
             }
-            Type::GroupType { fields, .. } if fields.is_empty() => return Err(refused("has no fields")),
+            Type::GroupType { fields, .. } if fields.is_empty() => return Err(unsupported("has no fields")),
             Type::GroupType { fields, .. } => match (&fields[..], info.converted_type()) {
                 ([inner], kind) if repetition(inner) == Repetition::REPEATED && kind != ConvertedType::NONE => {
-                    self.repeated(inner, kind == ConvertedType::LIST, levels.within(inner))?
+                    self.repeated(inner, kind == ConvertedType::LIST, levels.descend(inner))?
                 }
-                _ => Form::Struct(
+                _ => NodeKind::Struct(
                     fields
                         .iter()
-                        .map(|field| self.named(field, levels))
+                        .map(|field| self.struct_field(field, levels))
                         .collect::<Result<_>>()?,
                 ),
             },
@@ -131,30 +132,30 @@ impl Planner<'_> {
         Ok(Node {
             form,
             columns: first..self.columns,
-            defined: levels.defined,
+            def_level: levels.def_level,
         })
     }
 
-    /// What is repeated in a list or a map.
-    fn repeated(&mut self, inner: &Type, is_list: bool, levels: Levels) -> Result<Form> {
+    /// Plans the repeated inner field of a list or map.
+    fn repeated(&mut self, inner: &Type, is_list: bool, levels: Levels) -> Result<NodeKind> {
         let is_element = inner.name() == "array" || inner.name().ends_with("_tuple");
         let fields = if inner.is_group() { inner.get_fields() } else { &[] };
         let elements = match fields {
             [key, value] if !is_list => {
                 let entry = [self.field(key, levels)?, self.field(value, levels)?];
-                return Ok(Form::Map(Box::new(entry), levels.lists));
+                return Ok(NodeKind::Map(Box::new(entry), levels.rep_level));
             }
             [element] if !is_element => self.field(element, levels)?,
             _ => self.value(inner, levels)?,
         };
-        Ok(Form::List(Box::new(elements), levels.lists))
+        Ok(NodeKind::List(Box::new(elements), levels.rep_level))
     }
 
-    fn named(&mut self, field: &Type, levels: Levels) -> Result<Field> {
+    fn struct_field(&mut self, field: &Type, levels: Levels) -> Result<Field> {
         self.path.push(field.name().to_owned());
-        let (node, is_left_out) = (self.field(field, levels)?, self.spelling.absent.contains(&self.path));
+        let (node, omit_if_null) = (self.field(field, levels)?, self.hints.absent.contains(&self.path));
         self.path.pop();
-        let is_binary = matches!(node.form, Form::Leaf(ValueType::Binary, _)) && self.path.is_empty();
+        let is_binary = matches!(node.form, NodeKind::Leaf(ValueType::Binary, _)) && self.path.is_empty();
         let mut name = Vec::new();
         match field.name() {
             KEY if is_binary => push_text(KEY_BASE64, &mut name),
@@ -164,7 +165,7 @@ impl Planner<'_> {
         name.push(b':');
         Ok(Field {
             name,
-            is_left_out,
+            omit_if_null,
             node,
         })
     }
@@ -184,40 +185,40 @@ fn repetition(field: &Type) -> Repetition {
 }
 
 impl Node {
-    /// That of whole rows.
-    pub(super) fn root(schema: &Type, spelling: &Spelling) -> Result<Self> {
+    /// Plans the node for whole rows.
+    pub(super) fn root(schema: &Type, hints: &Spelling) -> Result<Self> {
         let mut planner = Planner {
-            spelling,
+            hints,
             path: Vec::new(),
             columns: 0,
         };
         planner.value(schema, Levels::default())
     }
 
-    /// Writes its next value.
+    /// Writes the node's next value as JSON.
     pub(super) fn write(&self, leaves: &mut [Leaf], limit: RecordLimit, out: &mut Vec<u8>) -> Result<(), String> {
         let check = |bytes: usize| match bytes > limit.bytes() {
             true => Err(limit.exceeded("the row", "remove it")),
             false => Ok(()),
         };
         check(out.len())?;
-        if self.skip_below(self.defined, leaves)? {
+        if self.skip_below(self.def_level, leaves)? {
             out.extend_from_slice(b"null");
             return Ok(());
         }
         match &self.form {
-            Form::Leaf(value_type, name) => {
-                let value = leaves[self.columns.start].take()?;
-                if let Stored::Bytes(bytes) = value {
+            NodeKind::Leaf(value_type, name) => {
+                let value = leaves[self.columns.start].next_value()?;
+                if let RawValue::Bytes(bytes) = value {
                     check(out.len() + bytes.len())?;
                 }
                 let written = value_type.write(value, out);
                 written.map_err(|what| format!("the value in column {name} {what}"))
             }
-            Form::Struct(fields) => {
+            NodeKind::Struct(fields) => {
                 out.push(b'{');
                 for field in fields {
-                    if !(field.is_left_out && field.node.skip_below(field.node.defined, leaves)?) {
+                    if !(field.omit_if_null && field.node.skip_below(field.node.def_level, leaves)?) {
                         out.extend_from_slice(&field.name);
                         field.node.write(leaves, limit, out)?;
                         out.push(b',');
@@ -226,13 +227,15 @@ impl Node {
                 close(b'}', out);
                 Ok(())
             }
-            Form::List(elements, further) => self.repeat(*b"[]", *further, leaves, out, |leaves, out| {
-                elements.write(leaves, limit, out)
-            }),
-            Form::Map(entry, further) => self.repeat(*b"{}", *further, leaves, out, |leaves, out| {
+            NodeKind::List(elements, rep_level) => {
+                self.write_repeated(*b"[]", *rep_level, leaves, out, |leaves, out| {
+                    elements.write(leaves, limit, out)
+                })
+            }
+            NodeKind::Map(entry, rep_level) => self.write_repeated(*b"{}", *rep_level, leaves, out, |leaves, out| {
                 let begin = out.len();
                 entry[0].write(leaves, limit, out)?;
-                // Names are texts.
+                // JSON object keys must be strings.
                 if out[begin] != b'"' {
                     let key = out.split_off(begin);
                     push_text(&String::from_utf8_lossy(&key), out);
@@ -243,26 +246,26 @@ impl Node {
         }
     }
 
-    fn repeat(
+    fn write_repeated(
         &self,
         [open, end]: [u8; 2],
-        further: i16,
+        rep_level: i16,
         leaves: &mut [Leaf],
         out: &mut Vec<u8>,
-        one: impl Fn(&mut [Leaf], &mut Vec<u8>) -> Result<(), String>,
+        write_element: impl Fn(&mut [Leaf], &mut Vec<u8>) -> Result<(), String>,
     ) -> Result<(), String> {
         out.push(open);
-        let mut has_more = !self.skip_below(self.defined + 1, leaves)?;
+        let mut has_more = !self.skip_below(self.def_level + 1, leaves)?;
         while has_more {
-            one(leaves, out)?;
+            write_element(leaves, out)?;
             out.push(b',');
-            has_more = leaves[self.columns.start].repetition() == further;
+            has_more = leaves[self.columns.start].repetition() == rep_level;
         }
         close(end, out);
         Ok(())
     }
 
-    /// Passes its next place in all its columns if that is defined below this level, and says so.
+    /// If the next definition level is below `level`, skips that entry in all the node's columns and returns true.
     fn skip_below(&self, level: i16, leaves: &mut [Leaf]) -> Result<bool, String> {
         let leaves = leaves
             .get_mut(self.columns.clone())

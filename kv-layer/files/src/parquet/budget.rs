@@ -14,7 +14,8 @@ use crate::split::RecordLimit;
 
 /// A page may be this many times the limit for a record: DuckDB writes pages of 100 MiB, and pyarrow of at least 1,024 values.
 const PAGE_FACTOR: usize = 16;
-/// It may also take a quarter of the memory, up to 1,024 values of the default `max.message.bytes`.
+/// A page may also use a quarter of the process's memory, up to this cap: 1,024 values of the default
+/// `max.message.bytes`.
 const MAX_AFFORDABLE_BYTES: usize = 1 << 30;
 
 /// The limit for pages, shared by the readers of one file.
@@ -25,7 +26,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// A budget without a limit: the limit depends on the file's metadata.
+    /// Starts unlimited, because the limit depends on the file's metadata.
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Budget {
             page_bytes: AtomicUsize::new(usize::MAX),
@@ -105,7 +106,7 @@ impl Read for HeaderReader {
     }
 }
 
-/// The 32-bit varint that some bytes begin with.
+/// Decodes the 32-bit varint at the start of `bytes`.
 pub(super) fn varint(bytes: &[u8]) -> Option<u64> {
     let last = bytes.iter().take(5).position(|byte| *byte < 0x80)?;
     let groups = bytes[..=last].iter().rev();

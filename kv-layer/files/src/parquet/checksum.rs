@@ -11,11 +11,11 @@ use twox_hash::XxHash32;
 
 use crate::{Error, Result};
 
-/// The name of the writer, before the checksum is known. The version is that of this way to write it.
-pub(super) const WRITER: &str = "weir version 1.0.0 (build 00000000)";
-/// Where the checksum stands in it.
-const DIGITS: std::ops::Range<usize> = WRITER.len() - 9..WRITER.len() - 1;
-/// The name stands within so many bytes of a file's end: behind it each column has a few.
+/// The `created_by` value with a placeholder checksum. The version is that of the checksum format.
+pub(super) const CREATED_BY: &str = "weir version 1.0.0 (build 00000000)";
+/// The position of the checksum in [`CREATED_BY`].
+const CHECKSUM_RANGE: std::ops::Range<usize> = CREATED_BY.len() - 9..CREATED_BY.len() - 1;
+/// `created_by` is within this many bytes of the end of the file, since only a few bytes per column follow it.
 const TAIL_BYTES: u64 = 1 << 20;
 
 /// Hashes and forwards bytes, but holds back the footer until the checksum is known.
@@ -31,16 +31,16 @@ impl<W: Write> ChecksumWriter<W> {
         ChecksumWriter { out, hasher, footer }
     }
 
-    /// What comes from now on is the footer.
-    pub(super) fn hold(&mut self) {
+    /// Buffers all further writes as the footer.
+    pub(super) fn begin_footer(&mut self) {
         self.footer = Some(Vec::new());
     }
 
     pub(super) fn finish(mut self) -> Result<()> {
         let mut footer = self.footer.unwrap_or_default();
         let nameless = || Error::File("the Parquet footer has no created_by field".to_owned());
-        let place = digits_in(&mut footer).ok_or_else(nameless)?;
-        place.copy_from_slice(digits(&self.hasher).as_bytes());
+        let slot = find_checksum(&mut footer).ok_or_else(nameless)?;
+        slot.copy_from_slice(hex_digest(&self.hasher).as_bytes());
         self.out.write_all(&footer)?;
         Ok(self.out.flush()?)
     }
@@ -61,7 +61,7 @@ impl<W: Write> Write for ChecksumWriter<W> {
     }
 }
 
-/// Refuses an export that is not as it was written, before the library reads any of it. Files of other writers pass.
+/// Verifies an export's checksum before the Parquet library reads the file. Files from other writers are accepted.
 pub(super) fn check(file: &File) -> Result<()> {
     let (length, mut footer_bytes) = (file.metadata()?.len(), [0; 4]);
     file.read_exact_at(&mut footer_bytes, length.saturating_sub(8))?;
@@ -69,11 +69,11 @@ pub(super) fn check(file: &File) -> Result<()> {
     let mut tail = vec![0; (u64::from(footer_bytes) + 8).min(TAIL_BYTES).min(length) as usize];
     let before = length - tail.len() as u64;
     file.read_exact_at(&mut tail, before)?;
-    let Some(place) = digits_in(&mut tail) else {
+    let Some(slot) = find_checksum(&mut tail) else {
         return Ok(());
     };
-    let said = place.to_vec();
-    place.fill(b'0');
+    let expected = slot.to_vec();
+    slot.fill(b'0');
     let (mut hasher, mut piece) = (XxHash32::with_seed(0), Vec::new());
     for at in (0..before).step_by(TAIL_BYTES as usize) {
         piece.resize((before - at).min(TAIL_BYTES) as usize, 0);
@@ -81,21 +81,23 @@ pub(super) fn check(file: &File) -> Result<()> {
         hasher.write(&piece);
     }
     hasher.write(&tail);
-    if said != digits(&hasher).as_bytes() {
+    if expected != hex_digest(&hasher).as_bytes() {
         let problem = "the file is corrupt (checksum mismatch): use another copy, or an older snapshot";
         return Err(Error::File(problem.to_owned()));
     }
     Ok(())
 }
 
-fn digits(hasher: &XxHash32) -> String {
+fn hex_digest(hasher: &XxHash32) -> String {
     format!("{:08x}", hasher.finish_32())
 }
 
-/// Where the checksum stands in a footer. The name is told from a column's least or greatest value by the list that follows it.
-fn digits_in(footer: &mut [u8]) -> Option<&mut [u8]> {
+/// Finds the checksum in a footer. The Thrift list marker after `created_by` distinguishes it from a column's min or
+/// max statistic.
+fn find_checksum(footer: &mut [u8]) -> Option<&mut [u8]> {
     const LIST: u8 = 0x19;
-    let is_name = |some: &[u8]| some.starts_with(&WRITER.as_bytes()[..DIGITS.start]) && some.ends_with(&[b')', LIST]);
-    let at = footer.windows(WRITER.len() + 1).rposition(is_name)?;
-    Some(&mut footer[at..][DIGITS])
+    let is_name =
+        |some: &[u8]| some.starts_with(&CREATED_BY.as_bytes()[..CHECKSUM_RANGE.start]) && some.ends_with(&[b')', LIST]);
+    let at = footer.windows(CREATED_BY.len() + 1).rposition(is_name)?;
+    Some(&mut footer[at..][CHECKSUM_RANGE])
 }

@@ -9,15 +9,14 @@ use parquet::data_type::{ByteArray, DataType, FixedLenByteArray, Int96};
 use parquet::schema::types::ColumnDescPtr;
 
 use super::budget::Budget;
-use super::pages::Pages;
+use super::pages::CheckedPages;
 
-/// So many rows are read at once.
 const BATCH_ROWS: usize = 128;
-const DAMAGED: &str = "the file is corrupt (its columns are inconsistent): export it again";
+const CORRUPT_MESSAGE: &str = "the file is corrupt (its columns are inconsistent): export it again";
 
-/// A value as it is stored.
+/// A value in its Parquet physical type.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Stored<'a> {
+pub(super) enum RawValue<'a> {
     Bool(bool),
     Int32(i32),
     Int64(i64),
@@ -27,14 +26,14 @@ pub(super) enum Stored<'a> {
     Bytes(&'a [u8]),
 }
 
-/// A column, and the place in it.
+/// A cursor over a leaf column.
 pub(super) struct Leaf {
-    values: Box<dyn Batches>,
-    /// Empty where the column has no such levels.
+    values: Box<dyn BatchReader>,
+    /// The definition and repetition levels of the current batch. Empty if the column has none.
     definitions: Vec<i16>,
     repetitions: Vec<i16>,
-    defined: i16,
-    /// How many levels the batch has, and which level and value are next.
+    max_def_level: i16,
+    /// The number of levels in the batch, and the indexes of the next level and value.
     levels: usize,
     level: usize,
     value: usize,
@@ -44,31 +43,31 @@ pub(super) struct Leaf {
 }
 
 impl Leaf {
-    pub(super) fn new(pages: Box<dyn PageReader>, described: &ColumnDescPtr, budget: &Arc<Budget>) -> Self {
-        fn boxed<T: DataType>(reader: ColumnReaderImpl<T>, stored: fn(&T::T) -> Stored<'_>) -> Box<dyn Batches> {
+    pub(super) fn new(pages: Box<dyn PageReader>, descriptor: &ColumnDescPtr, budget: &Arc<Budget>) -> Self {
+        fn boxed<T: DataType>(reader: ColumnReaderImpl<T>, to_raw: fn(&T::T) -> RawValue<'_>) -> Box<dyn BatchReader> {
             let values = Vec::new();
-            Box::new(Typed { reader, values, stored })
+            Box::new(TypedReader { reader, values, to_raw })
         }
-        fn array(value: &ByteArray) -> Stored<'_> {
-            Stored::Bytes(value.data())
+        fn array(value: &ByteArray) -> RawValue<'_> {
+            RawValue::Bytes(value.data())
         }
-        fn fixed(value: &FixedLenByteArray) -> Stored<'_> {
-            Stored::Bytes(value.data())
+        fn fixed(value: &FixedLenByteArray) -> RawValue<'_> {
+            RawValue::Bytes(value.data())
         }
         let batch_bytes = Arc::new(AtomicUsize::new(0));
-        let pages = Pages {
+        let pages = CheckedPages {
             inner: pages,
             budget: budget.clone(),
-            is_in_list: described.max_rep_level() > 0,
+            is_in_list: descriptor.max_rep_level() > 0,
             batch_bytes: batch_bytes.clone(),
         };
-        let values = match get_column_reader(described.clone(), Box::new(pages)) {
-            ColumnReader::BoolColumnReader(reader) => boxed(reader, |value| Stored::Bool(*value)),
-            ColumnReader::Int32ColumnReader(reader) => boxed(reader, |value| Stored::Int32(*value)),
-            ColumnReader::Int64ColumnReader(reader) => boxed(reader, |value| Stored::Int64(*value)),
-            ColumnReader::Int96ColumnReader(reader) => boxed(reader, |value| Stored::Int96(*value)),
-            ColumnReader::FloatColumnReader(reader) => boxed(reader, |value| Stored::Float(*value)),
-            ColumnReader::DoubleColumnReader(reader) => boxed(reader, |value| Stored::Double(*value)),
+        let values = match get_column_reader(descriptor.clone(), Box::new(pages)) {
+            ColumnReader::BoolColumnReader(reader) => boxed(reader, |value| RawValue::Bool(*value)),
+            ColumnReader::Int32ColumnReader(reader) => boxed(reader, |value| RawValue::Int32(*value)),
+            ColumnReader::Int64ColumnReader(reader) => boxed(reader, |value| RawValue::Int64(*value)),
+            ColumnReader::Int96ColumnReader(reader) => boxed(reader, |value| RawValue::Int96(*value)),
+            ColumnReader::FloatColumnReader(reader) => boxed(reader, |value| RawValue::Float(*value)),
+            ColumnReader::DoubleColumnReader(reader) => boxed(reader, |value| RawValue::Double(*value)),
             ColumnReader::ByteArrayColumnReader(reader) => boxed(reader, array),
             ColumnReader::FixedLenByteArrayColumnReader(reader) => boxed(reader, fixed),
         };
@@ -76,7 +75,7 @@ impl Leaf {
             values,
             definitions: Vec::new(),
             repetitions: Vec::new(),
-            defined: described.max_def_level(),
+            max_def_level: descriptor.max_def_level(),
             levels: 0,
             level: 0,
             value: 0,
@@ -98,63 +97,64 @@ impl Leaf {
         Ok(())
     }
 
-    /// How many of the fields that lead to the next value are there.
+    /// The definition level of the next entry.
     pub(super) fn definition(&mut self) -> Result<i16, String> {
         self.fill()?;
         match self.levels {
-            0 => Err(DAMAGED.to_owned()),
+            0 => Err(CORRUPT_MESSAGE.to_owned()),
             _ => Ok(self.definitions.get(self.level).copied().unwrap_or(0)),
         }
     }
 
-    /// Fails if it has more than the rows that were read.
-    pub(super) fn end(&mut self) -> Result<(), String> {
+    /// Fails if the column has entries left after the last row.
+    pub(super) fn expect_end(&mut self) -> Result<(), String> {
         self.fill()?;
-        (self.levels == 0).then_some(()).ok_or_else(|| DAMAGED.to_owned())
+        (self.levels == 0)
+            .then_some(())
+            .ok_or_else(|| CORRUPT_MESSAGE.to_owned())
     }
 
-    /// At which list the next value goes on; 0 for the next row. A batch ends with a row.
+    /// The repetition level of the next entry; 0 starts a new row. Batches end on row boundaries.
     pub(super) fn repetition(&self) -> i16 {
         self.repetitions.get(self.level).copied().unwrap_or(0)
     }
 
-    /// Passes a place without a value.
+    /// Skips a null entry.
     pub(super) fn skip(&mut self) -> Result<(), String> {
-        if self.definition()? >= self.defined {
-            return Err(DAMAGED.to_owned());
+        if self.definition()? >= self.max_def_level {
+            return Err(CORRUPT_MESSAGE.to_owned());
         }
         self.level += 1;
         Ok(())
     }
 
-    /// The next value.
-    pub(super) fn take(&mut self) -> Result<Stored<'_>, String> {
-        let is_there = self.definition()? == self.defined;
+    pub(super) fn next_value(&mut self) -> Result<RawValue<'_>, String> {
+        let is_present = self.definition()? == self.max_def_level;
         (self.level, self.value) = (self.level + 1, self.value + 1);
-        let value = self.values.get(self.value - 1).filter(|_| is_there);
+        let value = self.values.get(self.value - 1).filter(|_| is_present);
         self.has_nan |= match value {
-            Some(Stored::Double(float)) => float.is_nan(),
-            Some(Stored::Float(float)) => float.is_nan(),
+            Some(RawValue::Double(float)) => float.is_nan(),
+            Some(RawValue::Float(float)) => float.is_nan(),
             _ => false,
         };
-        value.ok_or_else(|| DAMAGED.to_owned())
+        value.ok_or_else(|| CORRUPT_MESSAGE.to_owned())
     }
 }
 
-/// The values of a column of any type.
-trait Batches {
-    /// Reads the next rows in place of the last, and says how many levels they have.
+/// A type-erased column reader.
+trait BatchReader {
+    /// Replaces the current batch with the next, and returns its number of levels.
     fn read(&mut self, definitions: &mut Vec<i16>, repetitions: &mut Vec<i16>) -> parquet::errors::Result<usize>;
-    fn get(&self, place: usize) -> Option<Stored<'_>>;
+    fn get(&self, index: usize) -> Option<RawValue<'_>>;
 }
 
-struct Typed<T: DataType> {
+struct TypedReader<T: DataType> {
     reader: ColumnReaderImpl<T>,
     values: Vec<T::T>,
-    stored: fn(&T::T) -> Stored<'_>,
+    to_raw: fn(&T::T) -> RawValue<'_>,
 }
 
-impl<T: DataType> Batches for Typed<T> {
+impl<T: DataType> BatchReader for TypedReader<T> {
     fn read(&mut self, definitions: &mut Vec<i16>, repetitions: &mut Vec<i16>) -> parquet::errors::Result<usize> {
         self.values.clear();
         let read = self
@@ -163,7 +163,7 @@ impl<T: DataType> Batches for Typed<T> {
         read.map(|(_, _, levels)| levels)
     }
 
-    fn get(&self, place: usize) -> Option<Stored<'_>> {
-        self.values.get(place).map(self.stored)
+    fn get(&self, index: usize) -> Option<RawValue<'_>> {
+        self.values.get(index).map(self.to_raw)
     }
 }

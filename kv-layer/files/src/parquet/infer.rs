@@ -1,14 +1,14 @@
 //! Infers the narrowest types that fit all rows. A field without a common type gets a JSON column.
 
 use crate::columns;
-use crate::json::{self, Named, Names, Number, Scanner, Text};
+use crate::json::{self, FieldName, Names, Number, Scanner, Text};
 
-/// Objects and lists that lie deeper stay JSON.
-const DEEPEST: usize = 8;
-/// An inner object with more names is a map of data, and stays JSON.
+/// Objects and lists nested more deeply are stored as JSON.
+const MAX_DEPTH: usize = 8;
+/// A nested object with more distinct names is treated as a map, and stored as JSON.
 const MAX_NAMES: usize = 200;
 
-/// What the values at one place of the rows have been.
+/// The inferred type of one field across all rows.
 #[derive(Debug, Default)]
 pub(super) struct Shape {
     pub(super) kind: Kind,
@@ -17,9 +17,9 @@ pub(super) struct Shape {
 
 #[derive(Debug, Default)]
 pub(super) enum Kind {
-    /// Nothing but `null`.
+    /// Only `null` was seen.
     #[default]
-    Nothing,
+    Unknown,
     Bool,
     Number(Numbers),
     Text,
@@ -28,17 +28,17 @@ pub(super) enum Kind {
     Json,
 }
 
-/// What numbers have been.
+/// The kinds and magnitudes of the numbers seen in a field.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Numbers {
-    pub(super) has_whole: bool,
+    pub(super) has_integers: bool,
     pub(super) has_fractions: bool,
-    pub(super) is_beyond_int: bool,
-    is_beyond_decimal: bool,
-    is_beyond_float: bool,
+    pub(super) exceeds_int: bool,
+    exceeds_decimal: bool,
+    exceeds_float: bool,
 }
 
-/// What objects have had.
+/// The fields seen in the objects at one path.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub(super) names: Names,
@@ -49,14 +49,13 @@ pub(super) struct Fields {
 #[derive(Debug, Default)]
 pub(super) struct Field {
     pub(super) shape: Shape,
-    /// How many objects have had it, and which was the last.
+    /// The number of objects that had this field, and the ordinal of the last one.
     pub(super) objects: u64,
     last: u64,
 }
 
-/// The shape of all rows.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct InferredSchema {
     pub(super) root: Fields,
     pub(super) findings: Findings,
 }
@@ -64,51 +63,52 @@ pub(super) struct Survey {
 /// Irregularities found during inference.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// A field of a row that has no column.
-    pub(super) stray: bool,
-    /// A row that has a name twice.
-    pub(super) twins: bool,
+    /// Some top-level field has no column.
+    pub(super) has_unmapped: bool,
+    /// Some row has a duplicate field name.
+    pub(super) has_duplicates: bool,
     /// Set beforehand if fields with reserved names get columns, too.
     pub(super) allows_reserved: bool,
-    /// How many fields there are, at all depths.
+    /// Total number of fields at all depths.
     fields: usize,
-    room: Vec<u8>,
+    scratch: Vec<u8>,
 }
 
-impl Survey {
-    /// Widens the types for a row. Nothing where it is none: a part of it has been noted then.
-    pub(super) fn note(&mut self, row: &[u8]) -> Option<()> {
+impl InferredSchema {
+    /// Widens the types to fit a row. Returns `None` if the row is invalid, in which case the types may be partly
+    /// updated.
+    pub(super) fn observe(&mut self, row: &[u8]) -> Option<()> {
         json::is_utf_8(row).then_some(())?;
         let mut scanner = Scanner::new(row);
-        self.root.note(&mut scanner, 0, &mut self.findings)?;
+        self.root.observe(&mut scanner, 0, &mut self.findings)?;
         scanner.end()
     }
 }
 
 impl Fields {
-    /// Says whether a struct can hold the object.
-    fn note(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut Findings) -> Option<bool> {
+    /// Widens the field types to fit an object. Returns whether a struct can represent it.
+    fn observe(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut Findings) -> Option<bool> {
         self.objects += 1;
         let (is_row, mut fits, mut likely) = (depth == 0, true, 0);
         let mut has_more = scanner.open(b'{', b'}')?;
         while has_more {
             let number = match self.names.read(scanner, likely, is_row)? {
-                Named::Known(number) => Some(number),
-                Named::Other(name) => self.add(name, is_row, findings),
+                FieldName::Known(number) => Some(number),
+                FieldName::Other(name) => self.add(name, is_row, findings),
             };
             match number {
                 Some(number) => {
                     let field = &mut self.fields[number];
-                    let is_twin = field.last == self.objects;
+                    let is_duplicate = field.last == self.objects;
                     (field.last, likely) = (self.objects, number + 1);
-                    field.objects += u64::from(!is_twin);
-                    field.shape.note(scanner, depth + 1, findings)?;
-                    findings.twins |= is_twin && is_row;
-                    fits &= !is_twin;
+                    field.objects += u64::from(!is_duplicate);
+                    field.shape.observe(scanner, depth + 1, findings)?;
+                    findings.has_duplicates |= is_duplicate && is_row;
+                    fits &= !is_duplicate;
                 }
                 None => {
                     scanner.value()?;
-                    findings.stray |= is_row;
+                    findings.has_unmapped |= is_row;
                     fits = false;
                 }
             }
@@ -118,12 +118,12 @@ impl Fields {
     }
 
     fn add(&mut self, name: Text<'_>, is_row: bool, findings: &mut Findings) -> Option<usize> {
-        let name = name.to_str().filter(|name| columns::is_usable(name))?;
-        let has_room = match is_row {
+        let name = name.to_str().filter(|name| columns::is_valid_name(name))?;
+        let is_allowed = match is_row {
             true => findings.allows_reserved || !columns::is_own(&name),
             false => self.fields.len() < MAX_NAMES,
         };
-        (has_room && findings.fields < columns::MAX).then(|| {
+        (is_allowed && findings.fields < columns::MAX).then(|| {
             findings.fields += 1;
             self.fields.push(Field::default());
             self.names.add(&name)
@@ -132,24 +132,24 @@ impl Fields {
 }
 
 impl Shape {
-    fn note(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut Findings) -> Option<()> {
+    fn observe(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut Findings) -> Option<()> {
         let first = scanner.peek()?;
         if first == b'n' {
             self.has_nulls = true;
             return scanner.word(b"null");
         }
-        if matches!(self.kind, Kind::Nothing) {
-            self.kind = Kind::beginning_with(first, depth);
+        if matches!(self.kind, Kind::Unknown) {
+            self.kind = Kind::from_first_byte(first, depth);
         }
         let fits = match (&mut self.kind, first) {
-            (Kind::Text, b'"') => scanner.text()?.read(&mut findings.room).is_some(),
-            (Kind::Number(numbers), b'-' | b'0'..=b'9') => numbers.note(&scanner.number()?),
+            (Kind::Text, b'"') => scanner.text()?.read(&mut findings.scratch).is_some(),
+            (Kind::Number(numbers), b'-' | b'0'..=b'9') => numbers.observe(&scanner.number()?),
             (Kind::Bool, b't' | b'f') => scanner.bool().map(|_| true)?,
-            (Kind::Object(fields), b'{') => fields.note(scanner, depth, findings)?,
+            (Kind::Object(fields), b'{') => fields.observe(scanner, depth, findings)?,
             (Kind::List(elements), b'[') => {
                 let mut has_more = scanner.open(b'[', b']')?;
                 while has_more {
-                    elements.note(scanner, depth + 1, findings)?;
+                    elements.observe(scanner, depth + 1, findings)?;
                     has_more = scanner.has_next(b']')?;
                 }
                 true
@@ -157,7 +157,7 @@ impl Shape {
             _ => scanner.value().map(|_| false)?,
         };
         if !fits {
-            findings.fields -= self.kind.fields();
+            findings.fields -= self.kind.field_count();
             self.kind = Kind::Json;
         }
         Some(())
@@ -165,9 +165,9 @@ impl Shape {
 }
 
 impl Kind {
-    fn beginning_with(first: u8, depth: usize) -> Self {
+    fn from_first_byte(first: u8, depth: usize) -> Self {
         match first {
-            b'{' | b'[' if depth >= DEEPEST => Kind::Json,
+            b'{' | b'[' if depth >= MAX_DEPTH => Kind::Json,
             b'{' => Kind::Object(Box::default()),
             b'[' => Kind::List(Box::default()),
             b'"' => Kind::Text,
@@ -176,27 +176,31 @@ impl Kind {
         }
     }
 
-    /// How many fields lie in it, at all depths.
-    fn fields(&self) -> usize {
+    /// Counts the nested fields at all depths.
+    fn field_count(&self) -> usize {
         match self {
-            Kind::List(elements) => elements.kind.fields(),
-            Kind::Object(inner) => inner.fields.iter().map(|field| 1 + field.shape.kind.fields()).sum(),
+            Kind::List(elements) => elements.kind.field_count(),
+            Kind::Object(inner) => inner
+                .fields
+                .iter()
+                .map(|field| 1 + field.shape.kind.field_count())
+                .sum(),
             _ => 0,
         }
     }
 }
 
 impl Numbers {
-    /// Says whether one type still holds them all.
+    /// Returns whether a single column type can still represent all numbers seen.
     #[inline]
-    fn note(&mut self, number: &Number<'_>) -> bool {
-        self.has_whole |= number.is_whole();
+    fn observe(&mut self, number: &Number<'_>) -> bool {
+        self.has_integers |= number.is_whole();
         self.has_fractions |= !number.is_whole();
         if !number.fits_float() {
-            self.is_beyond_float = true;
-            self.is_beyond_int |= number.int().is_none();
-            self.is_beyond_decimal |= number.int().is_none() && number.decimal().is_none();
+            self.exceeds_float = true;
+            self.exceeds_int |= number.int().is_none();
+            self.exceeds_decimal |= number.int().is_none() && number.decimal().is_none();
         }
-        !(self.is_beyond_decimal || self.has_fractions && self.is_beyond_float)
+        !(self.exceeds_decimal || self.has_fractions && self.exceeds_float)
     }
 }

@@ -6,39 +6,39 @@ use model::json::EXACT;
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical};
 use parquet::schema::types::Type;
 
-use super::column_reader::Stored;
+use super::column_reader::RawValue;
 use crate::json::{self, push_text};
 
 const DAY_SECONDS: i128 = 86_400;
 const NANOS: i128 = 1_000_000_000;
 /// The Julian day of 1970-01-01.
 const JULIAN_1970: i128 = 2_440_588;
-/// The most digits of a decimal, and the most bytes.
-const DECIMAL_DIGITS: usize = 100;
-const DECIMAL_BYTES: usize = 64;
+/// Limits on a decimal's scale and size.
+const MAX_DECIMAL_SCALE: usize = 100;
+const MAX_DECIMAL_BYTES: usize = 64;
 
 /// The logical type of a column, as far as it affects the JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ValueType {
-    /// Numbers, or yes and no.
+    /// Numbers and booleans.
     Plain,
-    /// Floats, of which whole ones are written so.
-    Whole,
+    /// Floats whose integral values are written without `.0`.
+    TrimmedFloat,
     Unsigned,
-    Half,
+    Float16,
     Decimal {
         scale: usize,
     },
     Date,
-    /// Of a day.
+    /// A time of day.
     Time {
         per_second: i128,
     },
-    Moment {
+    Timestamp {
         per_second: i128,
         is_utc: bool,
     },
-    /// A moment that is written as a number.
+    /// A timestamp that is written as milliseconds since the Unix epoch.
     Milliseconds {
         per_second: i128,
     },
@@ -50,7 +50,7 @@ pub(super) enum ValueType {
 }
 
 impl ValueType {
-    /// That of a column. Older writers have converted types alone.
+    /// Falls back to the converted type, because older writers set no logical type.
     pub(super) fn of(column: &Type) -> Self {
         use ConvertedType as Old;
         let per_second = |unit: &TimeUnit| match unit {
@@ -58,7 +58,7 @@ impl ValueType {
             TimeUnit::MICROS => 1_000_000,
             TimeUnit::NANOS => NANOS,
         };
-        let moment = |per_second, is_utc| ValueType::Moment { per_second, is_utc };
+        let moment = |per_second, is_utc| ValueType::Timestamp { per_second, is_utc };
         let time = |per_second| ValueType::Time { per_second };
         let info = column.get_basic_info();
         match (
@@ -69,7 +69,7 @@ impl ValueType {
             (Some(LogicalType::Timestamp(it)), ..) => moment(per_second(&it.unit), it.is_adjusted_to_u_t_c),
             (Some(LogicalType::Time(it)), ..) => time(per_second(&it.unit)),
             (Some(LogicalType::Uuid), ..) => ValueType::Uuid,
-            (Some(LogicalType::Float16), ..) => ValueType::Half,
+            (Some(LogicalType::Float16), ..) => ValueType::Float16,
             (_, Old::TIMESTAMP_MILLIS, _) => moment(1_000, true),
             (_, Old::TIMESTAMP_MICROS, _) => moment(1_000_000, true),
             (_, Old::TIME_MILLIS, _) => time(1_000),
@@ -88,48 +88,50 @@ impl ValueType {
         }
     }
 
-    /// Writes a value, or says what is wrong with it.
-    pub(super) fn write(self, value: Stored<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
+    /// Writes a value as JSON. The error describes why the value is invalid.
+    pub(super) fn write(self, value: RawValue<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
         let mut put = |text: String| out.extend_from_slice(text.as_bytes());
         match (self, value) {
-            (_, Stored::Bool(bool)) => put(bool.to_string()),
-            (ValueType::Whole, Stored::Double(float)) if float.fract() == 0.0 && float.abs() <= EXACT as f64 => {
+            (_, RawValue::Bool(bool)) => put(bool.to_string()),
+            (ValueType::TrimmedFloat, RawValue::Double(float))
+                if float.fract() == 0.0 && float.abs() <= EXACT as f64 =>
+            {
                 put(float.to_string())
             }
-            (_, Stored::Double(float)) => put(finite(float)),
-            (_, Stored::Float(float)) => put(finite(float)),
-            (ValueType::Unsigned, Stored::Int32(int)) => put(int.cast_unsigned().to_string()),
-            (ValueType::Unsigned, Stored::Int64(int)) => put(int.cast_unsigned().to_string()),
-            (_, Stored::Int32(int)) => put(self.of_int(int.into())?),
-            (_, Stored::Int64(int)) => put(self.of_int(int.into())?),
-            (_, Stored::Int96(int)) => {
-                let part = |place: usize| i128::from(int.data()[place]);
-                put(self.of_int((part(2) - JULIAN_1970) * DAY_SECONDS * NANOS + (part(1) << 32 | part(0)))?);
+            (_, RawValue::Double(float)) => put(float_to_json(float)),
+            (_, RawValue::Float(float)) => put(float_to_json(float)),
+            (ValueType::Unsigned, RawValue::Int32(int)) => put(int.cast_unsigned().to_string()),
+            (ValueType::Unsigned, RawValue::Int64(int)) => put(int.cast_unsigned().to_string()),
+            (_, RawValue::Int32(int)) => put(self.int_to_json(int.into())?),
+            (_, RawValue::Int64(int)) => put(self.int_to_json(int.into())?),
+            (_, RawValue::Int96(int)) => {
+                let part = |index: usize| i128::from(int.data()[index]);
+                put(self.int_to_json((part(2) - JULIAN_1970) * DAY_SECONDS * NANOS + (part(1) << 32 | part(0)))?);
             }
-            (ValueType::Text, Stored::Bytes(bytes)) => {
+            (ValueType::Text, RawValue::Bytes(bytes)) => {
                 push_text(
                     str::from_utf8(bytes).map_err(|_| "is not valid UTF-8: write the column as binary")?,
                     out,
                 );
             }
-            (ValueType::Json, Stored::Bytes(bytes)) if json::is_value(bytes) => out.extend_from_slice(bytes),
-            (ValueType::Json, Stored::Bytes(_)) => return Err("is not valid JSON: write the column as text"),
-            (_, Stored::Bytes(bytes)) => put(self.of_bytes(bytes)?),
+            (ValueType::Json, RawValue::Bytes(bytes)) if json::is_value(bytes) => out.extend_from_slice(bytes),
+            (ValueType::Json, RawValue::Bytes(_)) => return Err("is not valid JSON: write the column as text"),
+            (_, RawValue::Bytes(bytes)) => put(self.bytes_to_json(bytes)?),
         }
         Ok(())
     }
 
-    fn of_int(self, int: i128) -> Result<String, &'static str> {
+    fn int_to_json(self, int: i128) -> Result<String, &'static str> {
         Ok(match self {
             ValueType::Decimal { scale } => decimal(&int.to_be_bytes(), scale)?,
             ValueType::Date => format!("\"{}\"", date(int)),
-            ValueType::Time { per_second } => format!("\"{}\"", clock(int, per_second)),
-            ValueType::Moment { per_second, is_utc } => {
+            ValueType::Time { per_second } => format!("\"{}\"", time_of_day(int, per_second)),
+            ValueType::Timestamp { per_second, is_utc } => {
                 let (day, zone) = (DAY_SECONDS * per_second, if is_utc { "Z" } else { "" });
                 format!(
                     "\"{}T{}{zone}\"",
                     date(int.div_euclid(day)),
-                    clock(int.rem_euclid(day), per_second)
+                    time_of_day(int.rem_euclid(day), per_second)
                 )
             }
             ValueType::Milliseconds { per_second } => (int * 1000 / per_second).to_string(),
@@ -137,10 +139,10 @@ impl ValueType {
         })
     }
 
-    fn of_bytes(self, bytes: &[u8]) -> Result<String, &'static str> {
+    fn bytes_to_json(self, bytes: &[u8]) -> Result<String, &'static str> {
         Ok(match (self, bytes, bytes.as_chunks::<4>()) {
             (ValueType::Decimal { scale }, ..) => decimal(bytes, scale)?,
-            (ValueType::Half, [low, high], _) => finite(half(u16::from_le_bytes([*low, *high]))),
+            (ValueType::Float16, [low, high], _) => float_to_json(f16_to_f32(u16::from_le_bytes([*low, *high]))),
             (ValueType::Interval, _, ([months, days, ms], [])) => {
                 let [months, days, ms] = [months, days, ms].map(|part| u32::from_le_bytes(*part));
                 format!("{{\"months\":{months},\"days\":{days},\"milliseconds\":{ms}}}")
@@ -155,8 +157,9 @@ impl ValueType {
     }
 }
 
-/// JSON has no other numbers. NaN is what pandas writes for a missing one.
-fn finite(float: impl Into<f64> + std::fmt::Debug + Copy) -> String {
+/// JSON has only finite numbers, so infinities become strings. NaN becomes `null`, because pandas uses it for missing
+/// values.
+fn float_to_json(float: impl Into<f64> + std::fmt::Debug + Copy) -> String {
     match float.into() {
         f64::INFINITY => "\"Infinity\"".to_owned(),
         f64::NEG_INFINITY => "\"-Infinity\"".to_owned(),
@@ -165,8 +168,8 @@ fn finite(float: impl Into<f64> + std::fmt::Debug + Copy) -> String {
     }
 }
 
-/// A float of 16 bits: a sign, 5 bits of exponent, 10 of fraction.
-fn half(bits: u16) -> f32 {
+/// Decodes a half-precision float: a sign bit, 5 exponent bits and 10 fraction bits.
+fn f16_to_f32(bits: u16) -> f32 {
     let (exponent, fraction) = (i32::from(bits >> 10 & 0x1f), f32::from(bits & 0x3ff));
     let size = match exponent {
         0 => fraction * 2f32.powi(-24),
@@ -177,13 +180,13 @@ fn half(bits: u16) -> f32 {
     if bits >> 15 == 1 { -size } else { size }
 }
 
-/// All digits of a number in two's complement, the highest byte first, of which `scale` stand behind the point.
+/// Formats a big-endian two's complement integer exactly, with `scale` digits after the decimal point.
 fn decimal(bytes: &[u8], scale: usize) -> Result<String, &'static str> {
-    if bytes.len() > DECIMAL_BYTES || scale > DECIMAL_DIGITS {
+    if bytes.len() > MAX_DECIMAL_BYTES || scale > MAX_DECIMAL_SCALE {
         return Err("is a decimal with too many digits: write the column as text");
     }
     let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
-    // The lowest first. The size of a negative one is one more than its bits turned over.
+    // Least significant digit first. A negative number's magnitude is its inverted bits plus one.
     let mut digits = vec![0u8; scale + 1];
     let steps = bytes
         .iter()
@@ -205,7 +208,7 @@ fn decimal(bytes: &[u8], scale: usize) -> Result<String, &'static str> {
     Ok(if is_negative { format!("-{text}") } else { text })
 }
 
-/// The date so many days after 1970-01-01. The calendar repeats itself every 400 years, so any year can be told.
+/// Formats the date `days` after 1970-01-01. Supports any year by using the calendar's 400-year cycle.
 fn date(days: i128) -> String {
     const CYCLE_DAYS: i128 = 146_097;
     let within = jiff::SignedDuration::from_hours(24 * days.rem_euclid(CYCLE_DAYS) as i64);
@@ -214,8 +217,8 @@ fn date(days: i128) -> String {
     format!("{year:04}-{:02}-{:02}", date.month(), date.day())
 }
 
-/// A time of day, always with as many digits, so that times sort as texts.
-fn clock(time: i128, per_second: i128) -> String {
+/// Formats a time of day with a fixed width, so that times sort correctly as strings.
+fn time_of_day(time: i128, per_second: i128) -> String {
     let (seconds, fraction, digits) = (time / per_second, time % per_second, per_second.ilog10() as usize);
     format!(
         "{:02}:{:02}:{:02}.{fraction:0digits$}",
@@ -232,25 +235,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_before_1970_and_far_ahead_are_told() {
+    fn formats_timestamps_before_1970_and_far_in_future() {
         let moment = |int| {
-            ValueType::Moment {
+            ValueType::Timestamp {
                 per_second: 1000,
                 is_utc: true,
             }
-            .of_int(int)
+            .int_to_json(int)
             .unwrap()
         };
         assert_eq!(moment(-1), "\"1969-12-31T23:59:59.999Z\"");
         assert_eq!(moment(1_709_210_096_007), "\"2024-02-29T12:34:56.007Z\"");
         assert_eq!(moment(253_402_300_799_000), "\"9999-12-31T23:59:59.000Z\"");
         assert_eq!(date(-719_162), "0001-01-01");
-        assert_eq!([0x3c00, 0xc100, 0x7c00].map(half), [1.0, -2.5, f32::INFINITY]);
+        assert_eq!([0x3c00, 0xc100, 0x7c00].map(f16_to_f32), [1.0, -2.5, f32::INFINITY]);
     }
 
     proptest! {
         #[test]
-        fn decimals_have_all_their_digits(int in any::<i128>(), less in 0u32..128) {
+        fn decimals_keep_full_precision(int in any::<i128>(), less in 0u32..128) {
             let int = int >> less;
             prop_assert_eq!(decimal(&int.to_be_bytes(), 0).unwrap(), int.to_string());
             let (sign, size) = (if int < 0 { "-" } else { "" }, int.unsigned_abs());

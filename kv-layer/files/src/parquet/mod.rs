@@ -22,18 +22,18 @@ use serde::{Deserialize, Serialize};
 pub(crate) use read::{Reader, stack_bytes};
 pub(crate) use write::{write, write_records};
 
-/// The key in a file's metadata that has its [`crate::Origin`], as JSON.
-const ORIGIN: &str = "weir";
-/// That which has its [`Spelling`].
-const SPELLING: &str = "weir.spelling";
-/// The key for the number of skipped keys. Only an incomplete export has it.
-const MISSING: &str = "weir.missing";
+/// File metadata key for the [`crate::Origin`], as JSON.
+const ORIGIN_KEY: &str = "weir";
+/// File metadata key for the JSON formatting hints ([`Spelling`]).
+const HINTS_KEY: &str = "weir.spelling";
+/// File metadata key for the number of skipped rows. Only an incomplete export has it.
+const MISSING_KEY: &str = "weir.missing";
 
-/// What types do not say of how rows are written. A field is named by the names that lead to it.
+/// Details of the original JSON that Parquet types cannot express. Fields are identified by their paths.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Spelling {
-    /// Fields that are left out where their column has no value; others are `null` there.
+    /// Fields that are omitted if their column is null. All other fields become `null`.
     absent: BTreeSet<Vec<String>>,
-    /// Columns of floats whose whole numbers have no `.0`.
+    /// Float columns whose integral values are written without `.0`.
     whole: BTreeSet<Vec<String>>,
 }

@@ -1,4 +1,4 @@
-//! The pages of a column, looked at before the library takes the memory that they ask for.
+//! Checks a column's pages before the Parquet library allocates the memory that they declare.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -8,12 +8,12 @@ use parquet::errors::{ParquetError, Result};
 
 use super::budget::Budget;
 
-/// The memory for the levels of a decoded element of a list, and for all of it.
+/// Memory per decoded list element: for its levels alone, and in total.
 const LEVEL_BYTES: usize = 4;
 const ELEMENT_BYTES: usize = 12;
 
 /// Refuses a dictionary that claims more values than it has bits, and a batch of rows that exceeds the budget.
-pub(super) struct Pages {
+pub(super) struct CheckedPages {
     pub(super) inner: Box<dyn PageReader>,
     pub(super) budget: Arc<Budget>,
     pub(super) is_in_list: bool,
@@ -21,7 +21,7 @@ pub(super) struct Pages {
     pub(super) batch_bytes: Arc<AtomicUsize>,
 }
 
-impl PageReader for Pages {
+impl PageReader for CheckedPages {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
         // The batch holds all of its earlier pages. They get half of the budget, which leaves room for the next page.
         self.budget.check(self.batch_bytes.load(Relaxed).saturating_mul(2))?;
@@ -57,7 +57,7 @@ impl PageReader for Pages {
     }
 }
 
-impl Iterator for Pages {
+impl Iterator for CheckedPages {
     type Item = Result<Page>;
 
     fn next(&mut self) -> Option<Self::Item> {

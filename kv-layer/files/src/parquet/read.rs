@@ -1,4 +1,4 @@
-//! A Parquet file of any program.
+//! Reads Parquet files from any writer.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -12,23 +12,23 @@ use serde::de::DeserializeOwned;
 use super::assemble::Node;
 use super::budget::{Budget, CheckedFile, varint};
 use super::column_reader::Leaf;
-use super::{MISSING, ORIGIN, SPELLING, checksum};
+use super::{HINTS_KEY, MISSING_KEY, ORIGIN_KEY, checksum};
 use crate::error::listed;
 use crate::split::RecordLimit;
 use crate::{At, Error, Origin, Result};
 
-/// The most columns and groups of a schema, and so the most that lie within each other.
+/// Maximum number of columns and groups in a schema, which also bounds its depth.
 const MAX_ELEMENTS: u64 = 20_000;
-/// The stack for reading any file, and for each element of a schema: the library descends into it by recursion.
+/// Base stack size, and the extra stack per schema element, because the Parquet library parses schemas recursively.
 const STACK_BYTES: usize = 8 << 20;
 const ELEMENT_STACK_BYTES: usize = 13 << 10;
 
-/// A file whose footer was read.
+/// An open Parquet file with its footer parsed.
 pub(crate) struct Reader(SerializedFileReader<CheckedFile>, Arc<Budget>);
 
 impl Reader {
     pub(crate) fn open(file: File) -> Result<Self> {
-        match elements(&file) {
+        match schema_len(&file) {
             None => Err(Error::File(
                 "the Parquet footer is missing, so the file is truncated or not Parquet: export or copy it again"
                     .to_owned(),
@@ -47,14 +47,14 @@ impl Reader {
         }
     }
 
-    /// What an export says of its table.
+    /// The source table's metadata, if the file is a Weir export.
     pub(crate) fn origin(&self) -> Result<Option<Origin>> {
-        self.said(ORIGIN)
+        self.metadata_entry(ORIGIN_KEY)
     }
 
-    /// How many keys of its table an export lacks.
+    /// The number of keys that the export skipped.
     pub(crate) fn missing(&self) -> Result<u64> {
-        Ok(self.said(MISSING)?.unwrap_or(0))
+        Ok(self.metadata_entry(MISSING_KEY)?.unwrap_or(0))
     }
 
     /// Whether the schema has a top-level column with this name.
@@ -63,15 +63,15 @@ impl Reader {
         schema.get_fields().iter().any(|field| field.name() == name)
     }
 
-    /// Shows each row as an object, and returns notes for the user.
+    /// Passes each row to `visit` as a JSON object, and returns notes for the user.
     pub(crate) fn read(
         &self,
         page_limit: RecordLimit,
-        mut take: impl FnMut(At, &[u8]) -> Result<()>,
+        mut visit: impl FnMut(At, &[u8]) -> Result<()>,
     ) -> Result<Vec<String>> {
         self.1.set(page_limit);
         let schema = self.0.metadata().file_metadata().schema();
-        let root = Node::root(schema, &self.said(SPELLING)?.unwrap_or_default())?;
+        let root = Node::root(schema, &self.metadata_entry(HINTS_KEY)?.unwrap_or_default())?;
         let (mut row, mut object, mut with_nan) = (0, Vec::new(), BTreeSet::new());
         for number in 0..self.0.num_row_groups() {
             let group = self.0.get_row_group(number)?;
@@ -82,16 +82,16 @@ impl Reader {
                 return Err(Error::File(problem.to_owned()));
             }
             let leaves = (0..group.num_columns()).map(|column| {
-                let described = group.metadata().column(column).column_descr_ptr();
-                Ok(Leaf::new(group.get_column_page_reader(column)?, &described, &self.1))
+                let descriptor = group.metadata().column(column).column_descr_ptr();
+                Ok(Leaf::new(group.get_column_page_reader(column)?, &descriptor, &self.1))
             });
             let mut leaves = leaves.collect::<Result<Vec<_>>>()?;
             for _ in 0..group.metadata().num_rows() {
                 row += 1;
                 object.clear();
                 root.write(&mut leaves, RecordLimit::default(), &mut object)
-                    .map_err(|problem| At::Row(row).wrong(self.1.exceeded().unwrap_or(problem)))?;
-                take(At::Row(row), &object)?;
+                    .map_err(|problem| At::Row(row).error(self.1.exceeded().unwrap_or(problem)))?;
+                visit(At::Row(row), &object)?;
             }
             let columns = leaves.iter().zip(group.metadata().columns());
             with_nan.extend(
@@ -99,22 +99,22 @@ impl Reader {
                     .filter(|(leaf, _)| leaf.has_nan)
                     .map(|(_, it)| it.column_path().string()),
             );
-            // The pages of a group without rows may lie nowhere.
+            // An empty row group may have invalid page offsets.
             if group.metadata().num_rows() != 0 {
-                leaves.iter_mut().try_for_each(Leaf::end).map_err(Error::File)?;
+                leaves.iter_mut().try_for_each(Leaf::expect_end).map_err(Error::File)?;
             }
         }
         match self.0.metadata().file_metadata().num_rows() {
-            // Some old writers say 0.
-            said if said > row as i64 => Err(Error::File(format!(
-                "the file is corrupt (it declares {said} rows, but contains {row}): export it again"
+            // A lower count is accepted, because some old writers declare 0 rows.
+            declared if declared > row as i64 => Err(Error::File(format!(
+                "the file is corrupt (it declares {declared} rows, but contains {row}): export it again"
             ))),
             _ if with_nan.is_empty() => Ok(Vec::new()),
             _ => Ok(vec![format!("NaN was imported as null in {}", listed(with_nan))]),
         }
     }
 
-    fn said<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+    fn metadata_entry<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
         let all = self.0.metadata().file_metadata().key_value_metadata();
         let value = all.into_iter().flatten().find(|it| it.key == key);
         let read = value.and_then(|it| it.value.as_deref()).map(serde_json::from_str);
@@ -125,11 +125,12 @@ impl Reader {
 
 /// The stack that a thread needs to read a file of any format.
 pub(crate) fn stack_bytes(file: &File) -> usize {
-    STACK_BYTES + elements(file).unwrap_or(0).min(MAX_ELEMENTS) as usize * ELEMENT_STACK_BYTES
+    STACK_BYTES + schema_len(file).unwrap_or(0).min(MAX_ELEMENTS) as usize * ELEMENT_STACK_BYTES
 }
 
-/// How many elements the schema of a file has. Its footer begins with a version and their list, in Thrift's compact form.
-fn elements(file: &File) -> Option<u64> {
+/// Reads the number of schema elements. The footer starts with a version and the element list, in Thrift's compact
+/// encoding.
+fn schema_len(file: &File) -> Option<u64> {
     let (mut end, mut head) = ([0; 8], [0; 16]);
     let footer_end = file.metadata().ok()?.len().checked_sub(8)?;
     file.read_exact_at(&mut end, footer_end).ok()?;

@@ -1,7 +1,7 @@
 //! Maps a [`Shape`] to columns, and splits rows into them.
 //!
-//! A column has no value both where a field is missing and where it is `null`. Which of them that means is said once for each field;
-//! where rows have both, the outermost field with such a `null` in it also goes to the rest.
+//! A Parquet null stands for both a missing field and a JSON `null`. The file's metadata records which one applies to
+//! each field. If a field has both, the top-level field that contains the `null` is also written to `_rest`.
 
 use std::ops::Range;
 
@@ -10,49 +10,49 @@ use parquet::schema::types::TypePtr;
 
 use super::Spelling;
 use super::infer::{Fields, Kind, Shape};
-use crate::json::{self, Named, Names, Object, Scanner};
+use crate::json::{self, FieldName, Names, Object, Scanner};
 use crate::parquet_writer::{ColumnBuffer, ColumnType, list_node, struct_node};
 
-/// Where the values of objects go.
+/// Maps an object's fields to columns.
 #[derive(Debug)]
 pub(super) struct Struct {
     names: Names,
     fields: Vec<Node>,
-    /// How many objects it has taken, and for each field the last that had it.
+    /// The number of objects shredded, and for each field the ordinal of the last object that had it.
     objects: u64,
     last: Vec<u64>,
 }
 
-/// Where the values at one place of the rows go.
+/// Maps one field or list element to its columns.
 #[derive(Debug)]
 struct Node {
-    form: Form,
+    form: NodeKind,
     columns: Range<usize>,
-    /// The level of definition where it has no value.
-    outside: i16,
-    /// Whether `null` comes back as that.
+    /// The definition level that is written if the value is null.
+    null_level: i16,
+    /// Whether a `null` is imported as `null`, rather than as a missing field.
     keeps_null: bool,
 }
 
 #[derive(Debug)]
-enum Form {
+enum NodeKind {
     Leaf(ColumnType),
-    /// With the level of repetition of all elements but the first.
+    /// The element, and the repetition level of all elements but the first.
     List(Box<Node>, i16),
     Struct(Struct),
 }
 
-/// What nodes are planned with, and then fill.
+/// The column buffers of a row group. Planning creates them, and shredding fills them.
 #[derive(Debug, Default)]
-pub(super) struct Group {
+pub(super) struct RowGroup {
     pub(super) columns: Vec<ColumnBuffer>,
-    pub(super) spelling: Spelling,
-    /// A `null` would not come back: in any row while it is planned, and in the field at hand then.
+    pub(super) hints: Spelling,
+    /// Whether a `null` would not round-trip: in any row during planning, and in the current field during shredding.
     pub(super) loses_null: bool,
-    /// How many levels without a value it has.
-    pub(super) blanks: usize,
+    /// Number of null entries in all columns.
+    pub(super) nulls: usize,
     pub(super) rest: Object,
-    room: Vec<u8>,
+    scratch: Vec<u8>,
 }
 
 /// The path and levels of a node.
@@ -60,22 +60,22 @@ pub(super) struct Group {
 pub(super) struct Nesting {
     path: Vec<String>,
     definition: i16,
-    lists: i16,
+    repetition: i16,
 }
 
 impl Struct {
-    /// Adds the columns of some fields to a group, and gives their schema.
-    pub(super) fn plan(shape: &Fields, within: &Nesting, group: &mut Group) -> Result<(Self, Vec<TypePtr>)> {
+    /// Adds columns for the fields to `group`, and returns their Parquet schema.
+    pub(super) fn plan(shape: &Fields, nesting: &Nesting, group: &mut RowGroup) -> Result<(Self, Vec<TypePtr>)> {
         let (mut fields, mut schema) = (Vec::new(), Vec::new());
         for (number, field) in shape.fields.iter().enumerate() {
-            let (name, mut within) = (shape.names.get(number), within.clone());
-            within.path.push(name.to_owned());
+            let (name, mut nesting) = (shape.names.get(number), nesting.clone());
+            nesting.path.push(name.to_owned());
             let keeps_null = field.objects == shape.objects;
             if !keeps_null {
-                group.spelling.absent.insert(within.path.clone());
+                group.hints.absent.insert(nesting.path.clone());
                 group.loses_null |= field.shape.has_nulls;
             }
-            let (node, of_node) = Node::plan(&field.shape, name, keeps_null, within, group)?;
+            let (node, of_node) = Node::plan(&field.shape, name, keeps_null, nesting, group)?;
             fields.push(node);
             schema.push(of_node);
         }
@@ -88,29 +88,29 @@ impl Struct {
         Ok((planned, schema))
     }
 
-    /// Takes apart an object that its shape has noted. Of a row it also fills the group's rest.
-    pub(super) fn take(
+    /// Shreds an object that type inference has seen. For a top-level row, also fills `group.rest`.
+    pub(super) fn shred(
         &mut self,
         scanner: &mut Scanner<'_>,
         is_row: bool,
         repetition: i16,
-        group: &mut Group,
+        group: &mut RowGroup,
     ) -> Option<()> {
         self.objects += 1;
         let (mut likely, mut count) = (0, 0);
         let mut has_more = scanner.open(b'{', b'}')?;
         while has_more {
             match self.names.read(scanner, likely, is_row)? {
-                Named::Known(number) => {
+                FieldName::Known(number) => {
                     let begin = scanner.clone();
-                    self.fields[number].take(scanner, repetition, group)?;
+                    self.fields[number].shred(scanner, repetition, group)?;
                     (self.last[number], likely, count) = (self.objects, number + 1, count + 1);
                     if is_row && std::mem::take(&mut group.loses_null) {
                         let value = scanner.since(&begin).trim_ascii();
-                        group.rest.named(self.names.get(number)).extend_from_slice(value);
+                        group.rest.field(self.names.get(number)).extend_from_slice(value);
                     }
                 }
-                Named::Other(name) => group.rest.push(name, scanner.value()?),
+                FieldName::Other(name) => group.rest.push(name, scanner.value()?),
             }
             has_more = scanner.has_next(b'}')?;
         }
@@ -120,7 +120,7 @@ impl Struct {
                 .iter()
                 .zip(&self.last)
                 .filter(|(_, last)| **last != self.objects);
-            missing.for_each(|(field, _)| field.blank(field.outside, repetition, group));
+            missing.for_each(|(field, _)| field.push_null(field.null_level, repetition, group));
         }
         Some(())
     }
@@ -131,97 +131,97 @@ impl Node {
         shape: &Shape,
         name: &str,
         keeps_null: bool,
-        mut within: Nesting,
-        group: &mut Group,
+        mut nesting: Nesting,
+        group: &mut RowGroup,
     ) -> Result<(Self, TypePtr)> {
-        let (first, outside) = (group.columns.len(), within.definition);
+        let (first, null_level) = (group.columns.len(), nesting.definition);
         let (form, schema) = match &shape.kind {
             Kind::List(elements) => {
-                (within.definition, within.lists) = (outside + 2, within.lists + 1);
-                let repetition = within.lists;
-                let (elements, schema) = Node::plan(elements, "element", true, within, group)?;
+                (nesting.definition, nesting.repetition) = (null_level + 2, nesting.repetition + 1);
+                let repetition = nesting.repetition;
+                let (elements, schema) = Node::plan(elements, "element", true, nesting, group)?;
                 (
-                    Form::List(Box::new(elements), repetition),
+                    NodeKind::List(Box::new(elements), repetition),
                     list_node(name, None, schema)?,
                 )
             }
             // Parquet has no struct without fields.
             Kind::Object(fields) if !fields.fields.is_empty() => {
-                within.definition += 1;
-                let (fields, schema) = Struct::plan(fields, &within, group)?;
-                (Form::Struct(fields), struct_node(name, None, schema)?)
+                nesting.definition += 1;
+                let (fields, schema) = Struct::plan(fields, &nesting, group)?;
+                (NodeKind::Struct(fields), struct_node(name, None, schema)?)
             }
             kind => {
                 let leaf = match kind {
-                    Kind::Nothing | Kind::Text => ColumnType::String,
+                    Kind::Unknown | Kind::Text => ColumnType::String,
                     Kind::Bool => ColumnType::Bool,
                     Kind::Number(numbers) if numbers.has_fractions => ColumnType::Double,
-                    Kind::Number(numbers) if numbers.is_beyond_int => ColumnType::Decimal,
+                    Kind::Number(numbers) if numbers.exceeds_int => ColumnType::Decimal,
                     Kind::Number(_) => ColumnType::Int64,
                     Kind::Json | Kind::Object(_) | Kind::List(_) => ColumnType::Json,
                 };
-                group.columns.push(ColumnBuffer::new(within.lists > 0));
-                if matches!(kind, Kind::Number(numbers) if numbers.has_fractions && numbers.has_whole) {
-                    group.spelling.whole.insert(within.path);
+                group.columns.push(ColumnBuffer::new(nesting.repetition > 0));
+                if matches!(kind, Kind::Number(numbers) if numbers.has_fractions && numbers.has_integers) {
+                    group.hints.whole.insert(nesting.path);
                 }
-                (Form::Leaf(leaf), leaf.node(name, None)?)
+                (NodeKind::Leaf(leaf), leaf.node(name, None)?)
             }
         };
         let node = Node {
             form,
             columns: first..group.columns.len(),
-            outside,
+            null_level,
             keeps_null,
         };
         Ok((node, schema))
     }
 
     #[inline]
-    fn take(&mut self, scanner: &mut Scanner<'_>, repetition: i16, group: &mut Group) -> Option<()> {
+    fn shred(&mut self, scanner: &mut Scanner<'_>, repetition: i16, group: &mut RowGroup) -> Option<()> {
         if scanner.peek()? == b'n' {
             group.loses_null |= !self.keeps_null;
-            self.blank(self.outside, repetition, group);
+            self.push_null(self.null_level, repetition, group);
             return scanner.word(b"null");
         }
         match &mut self.form {
-            Form::Leaf(leaf) => {
-                let column = group.columns[self.columns.start].level(self.outside + 1, repetition);
+            NodeKind::Leaf(leaf) => {
+                let column = group.columns[self.columns.start].level(self.null_level + 1, repetition);
                 match leaf {
-                    ColumnType::String => column.push_bytes(scanner.text()?.read(&mut group.room)?),
+                    ColumnType::String => column.push_bytes(scanner.text()?.read(&mut group.scratch)?),
                     ColumnType::Int64 => column.ints.push(scanner.number()?.int()?),
                     ColumnType::Double => column.floats.push(scanner.number()?.float()?),
                     ColumnType::Bool => column.ints.push(scanner.bool()?.into()),
                     ColumnType::Decimal => column.push_bytes(&scanner.number()?.decimal()?.to_be_bytes()),
-                    // JSON: fields are planned with no other type.
+                    // Must be JSON, the only other type that `plan` assigns.
                     _ => column.push_bytes(scanner.value()?),
                 }
             }
-            Form::Struct(fields) => fields.take(scanner, false, repetition, group)?,
-            Form::List(elements, further) => {
+            NodeKind::Struct(fields) => fields.shred(scanner, false, repetition, group)?,
+            NodeKind::List(elements, rep_level) => {
                 let (mut has_more, mut next) = (scanner.open(b'[', b']')?, repetition);
                 if !has_more {
-                    elements.blank(self.outside + 1, repetition, group);
+                    elements.push_null(self.null_level + 1, repetition, group);
                 }
                 while has_more {
-                    elements.take(scanner, next, group)?;
-                    (has_more, next) = (scanner.has_next(b']')?, *further);
+                    elements.shred(scanner, next, group)?;
+                    (has_more, next) = (scanner.has_next(b']')?, *rep_level);
                 }
             }
         }
         Some(())
     }
 
-    /// None of its columns has a value.
-    fn blank(&self, definition: i16, repetition: i16, group: &mut Group) {
-        group.blanks += self.columns.len();
+    /// Appends a null entry to each of the node's columns.
+    fn push_null(&self, definition: i16, repetition: i16, group: &mut RowGroup) {
+        group.nulls += self.columns.len();
         for column in &mut group.columns[self.columns.clone()] {
             column.level(definition, repetition);
         }
     }
 }
 
-/// A row with the last of the fields that have one name, which is the one that counts.
-pub(super) fn without_twins<'o>(row: &[u8], out: &'o mut Object) -> Option<&'o [u8]> {
+/// Removes duplicate fields from a row. The last occurrence wins.
+pub(super) fn dedup_fields<'o>(row: &[u8], out: &'o mut Object) -> Option<&'o [u8]> {
     let mut fields = Vec::new();
     json::each_field(row, |name, value| fields.push((name, value)))?;
     let mut names = std::collections::HashSet::new();

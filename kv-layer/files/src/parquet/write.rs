@@ -1,4 +1,4 @@
-//! Rows are gone through twice: for their types, and to be written, a group at a time.
+//! Writes Parquet in two passes: the first infers the types, and the second writes one row group at a time.
 
 use std::io::Write;
 
@@ -9,10 +9,10 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::Serialize;
 
-use super::checksum::{ChecksumWriter, WRITER};
-use super::infer::Survey;
-use super::shred::{Group, Nesting, Struct, without_twins};
-use super::{MISSING, ORIGIN, SPELLING};
+use super::checksum::{CREATED_BY, ChecksumWriter};
+use super::infer::InferredSchema;
+use super::shred::{Nesting, RowGroup, Struct, dedup_fields};
+use super::{HINTS_KEY, MISSING_KEY, ORIGIN_KEY};
 use crate::columns::{EXPIRES, KEY, REST, TIMESTAMP, VALUE};
 use crate::json::{Number, Object, Scanner, is_utf_8};
 use crate::parquet_writer::{self, ColumnBuffer, ColumnType, ROW_GROUP_BYTES};
@@ -20,33 +20,33 @@ use crate::records::LEADING_COLUMNS;
 use crate::{Error, Layout, Origin, Result, Row, Rows};
 
 /// A row group also ends at this many rows.
-const GROUP_ROWS: usize = 128 << 10;
-/// Memory of the levels of one value.
+const MAX_GROUP_ROWS: usize = 128 << 10;
+/// Memory for the definition and repetition levels of one entry.
 const LEVEL_BYTES: usize = 4;
 
 pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl Write + Send) -> Result<()> {
     let keys = rows.count();
     let profile = RowProfile::of(rows, layout)?;
-    let key = match layout.has_numbers() && !profile.has_other_keys_than_ints {
+    let key = match layout.has_integer_keys() && !profile.has_non_int_keys {
         true => ColumnType::Int64,
         false => bytes_type(profile.has_binary_keys),
     };
     let (table, schema) = Table::plan(&profile, Some(key), layout.values)?;
-    let mut metadata = vec![entry(ORIGIN, origin)];
+    let mut metadata = vec![entry(ORIGIN_KEY, origin)];
     let skips_invalid = origin.settings.get("kv.invalid").is_some_and(|value| value == "skip");
     let missing = rows.missing + if skips_invalid { 0 } else { keys - rows.count() };
-    metadata.extend((missing > 0).then(|| entry(MISSING, &missing)));
+    metadata.extend((missing > 0).then(|| entry(MISSING_KEY, &missing)));
     write_table(rows, table, schema, metadata, out)
 }
 
 /// Writes the rows of a [`crate::RecordSpool`], which have all columns as fields.
 pub(crate) fn write_records(rows: &mut Rows, out: impl Write + Send) -> Result<()> {
     let mut profile = RowProfile::default();
-    profile.survey.findings.allows_reserved = true;
-    profile.survey.note(LEADING_COLUMNS);
-    rows.each(|row| profile.survey.note(row.value).ok_or_else(mismatch))?;
+    profile.schema.findings.allows_reserved = true;
+    profile.schema.observe(LEADING_COLUMNS);
+    rows.each(|row| profile.schema.observe(row.value).ok_or_else(mismatch))?;
     let (table, mut schema) = Table::plan(&profile, None, Values::Json)?;
-    // It was inferred as an integer, which has the same physical type.
+    // The timestamp column was inferred as an integer, which has the same physical type.
     if let Some(column) = schema.iter_mut().find(|column| column.name() == TIMESTAMP) {
         *column = ColumnType::TimestampMillis.node(TIMESTAMP, None)?;
     }
@@ -60,15 +60,15 @@ fn write_table(
     mut metadata: Vec<KeyValue>,
     out: impl Write + Send,
 ) -> Result<()> {
-    metadata.push(entry(SPELLING, &table.group.spelling));
+    metadata.push(entry(HINTS_KEY, &table.group.hints));
     let properties = parquet_writer::properties(Compression::SNAPPY)
-        .set_created_by(WRITER.to_owned())
+        .set_created_by(CREATED_BY.to_owned())
         .set_column_dictionary_enabled(ColumnPath::from(KEY), false)
         .set_key_value_metadata(Some(metadata));
     let mut file = parquet_writer::create(ChecksumWriter::new(out), "row", schema, properties)?;
     rows.each(|row| {
-        table.take(row).ok_or_else(mismatch)?;
-        match table.rows >= GROUP_ROWS || table.bytes + table.group.blanks * LEVEL_BYTES >= ROW_GROUP_BYTES {
+        table.push(row).ok_or_else(mismatch)?;
+        match table.rows >= MAX_GROUP_ROWS || table.bytes + table.group.nulls * LEVEL_BYTES >= ROW_GROUP_BYTES {
             true => table.write(&mut file),
             false => Ok(()),
         }
@@ -76,7 +76,7 @@ fn write_table(
     if table.rows > 0 {
         table.write(&mut file)?;
     }
-    file.inner_mut().hold();
+    file.inner_mut().begin_footer();
     file.into_inner()?.finish()
 }
 
@@ -98,62 +98,62 @@ fn bytes_type(is_binary: bool) -> ColumnType {
 /// What the first pass found in all rows.
 #[derive(Default)]
 struct RowProfile {
-    survey: Survey,
-    has_other_keys_than_ints: bool,
+    schema: InferredSchema,
+    has_non_int_keys: bool,
     has_binary_keys: bool,
     has_binary_values: bool,
-    has_ends: bool,
+    has_expiry: bool,
 }
 
 impl RowProfile {
     fn of(rows: &mut Rows, layout: &Layout) -> Result<Self> {
         loop {
             let (count, mut profile) = (rows.count(), RowProfile::default());
-            rows.retain(|row| Ok(profile.note(row, layout).is_some()))?;
-            // What is no row has left its traces, and is not there the second time.
+            rows.retain(|row| Ok(profile.observe(row, layout).is_some()))?;
+            // Invalid rows may have widened the types before they were dropped, so repeat the pass without them.
             if rows.count() == count {
                 return Ok(profile);
             }
         }
     }
 
-    fn note(&mut self, row: Row<'_>, layout: &Layout) -> Option<()> {
-        match layout.has_numbers() {
-            true => self.has_other_keys_than_ints |= int(row.key).is_none(),
+    fn observe(&mut self, row: Row<'_>, layout: &Layout) -> Option<()> {
+        match layout.has_integer_keys() {
+            true => self.has_non_int_keys |= int(row.key).is_none(),
             false => self.has_binary_keys |= !is_utf_8(row.key),
         }
-        self.has_ends |= row.expires.is_some();
+        self.has_expiry |= row.expires.is_some();
         match layout.values {
-            Values::Json => self.survey.note(row.value)?,
+            Values::Json => self.schema.observe(row.value)?,
             Values::Bytes => self.has_binary_values |= !is_utf_8(row.value),
         }
         Some(())
     }
 }
 
-/// The rows that are not written yet. The first column is the key's; those of the value follow, then the end's and the rest's.
+/// Buffers the current row group. The columns are the key, the value's fields, `_expires` and `_rest`, in that order.
 struct Table {
-    group: Group,
+    group: RowGroup,
     /// `None` if the rows' keys are not written.
     key: Option<ColumnType>,
-    /// Nothing in a table of bytes.
+    /// `None` if the values are raw bytes.
     fields: Option<Struct>,
-    end: Option<usize>,
+    expires: Option<usize>,
     rest: Option<usize>,
-    /// Room for a row without its twins, if any has some.
-    single: Option<Object>,
+    /// A buffer for removing duplicate fields, if any row has them.
+    dedup_buffer: Option<Object>,
     rows: usize,
     bytes: usize,
 }
 
 impl Table {
     fn plan(profile: &RowProfile, key: Option<ColumnType>, values: Values) -> Result<(Self, Vec<TypePtr>)> {
-        fn add(leaf: ColumnType, name: &str, group: &mut Group, schema: &mut Vec<TypePtr>) -> Result<usize> {
+        fn add(leaf: ColumnType, name: &str, group: &mut RowGroup, schema: &mut Vec<TypePtr>) -> Result<usize> {
             schema.push(leaf.node(name, None)?);
             group.columns.push(ColumnBuffer::new(false));
             Ok(group.columns.len() - 1)
         }
-        let (mut group, mut schema) = (Group::default(), Vec::new());
+        let (mut group, mut schema) = (RowGroup::default(), Vec::new());
         if let Some(key) = key {
             add(key, KEY, &mut group, &mut schema)?;
         }
@@ -162,30 +162,30 @@ impl Table {
                 add(bytes_type(profile.has_binary_values), VALUE, &mut group, &mut schema).map(|_| None)?
             }
             Values::Json => {
-                let (fields, of_fields) = Struct::plan(&profile.survey.root, &Nesting::default(), &mut group)?;
+                let (fields, of_fields) = Struct::plan(&profile.schema.root, &Nesting::default(), &mut group)?;
                 schema.extend(of_fields);
                 Some(fields)
             }
         };
-        let has_rest = std::mem::take(&mut group.loses_null) || profile.survey.findings.stray;
+        let has_rest = std::mem::take(&mut group.loses_null) || profile.schema.findings.has_unmapped;
         let end = profile
-            .has_ends
+            .has_expiry
             .then(|| add(ColumnType::TimestampMillis, EXPIRES, &mut group, &mut schema));
         let rest = has_rest.then(|| add(ColumnType::Json, REST, &mut group, &mut schema));
         let table = Table {
             group,
             key,
             fields,
-            end: end.transpose()?,
+            expires: end.transpose()?,
             rest: rest.transpose()?,
-            single: profile.survey.findings.twins.then(Object::default),
+            dedup_buffer: profile.schema.findings.has_duplicates.then(Object::default),
             rows: 0,
             bytes: 0,
         };
         Ok((table, schema))
     }
 
-    fn take(&mut self, row: Row<'_>) -> Option<()> {
+    fn push(&mut self, row: Row<'_>) -> Option<()> {
         let group = &mut self.group;
         match self.key {
             Some(ColumnType::Int64) => group.columns[0].level(1, 0).ints.push(int(row.key)?),
@@ -193,15 +193,15 @@ impl Table {
             None => {}
         }
         group.rest.clear();
-        match (&mut self.fields, &mut self.single) {
-            (Some(fields), None) => fields.take(&mut Scanner::new(row.value), true, 0, group)?,
-            (Some(fields), Some(room)) => {
-                fields.take(&mut Scanner::new(without_twins(row.value, room)?), true, 0, group)?
+        match (&mut self.fields, &mut self.dedup_buffer) {
+            (Some(fields), None) => fields.shred(&mut Scanner::new(row.value), true, 0, group)?,
+            (Some(fields), Some(buffer)) => {
+                fields.shred(&mut Scanner::new(dedup_fields(row.value, buffer)?), true, 0, group)?
             }
             (None, _) => group.columns[1].level(1, 0).push_bytes(row.value),
         }
-        if let Some(end) = self.end {
-            let column = group.columns[end].level(row.expires.is_some().into(), 0);
+        if let Some(expires) = self.expires {
+            let column = group.columns[expires].level(row.expires.is_some().into(), 0);
             column.ints.extend(row.expires);
         }
         match (self.rest, group.rest.is_empty()) {
@@ -216,7 +216,7 @@ impl Table {
 
     fn write(&mut self, file: &mut SerializedFileWriter<impl Write + Send>) -> Result<()> {
         parquet_writer::write_row_group(file, |index| self.group.columns[index].take())?;
-        (self.rows, self.bytes, self.group.blanks) = (0, 0, 0);
+        (self.rows, self.bytes, self.group.nulls) = (0, 0, 0);
         Ok(())
     }
 }

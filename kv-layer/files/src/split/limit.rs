@@ -1,10 +1,10 @@
-//! How much of one input record is buffered before it is refused.
+//! Limits how much of one input record is buffered.
 
 use bytes::BytesMut;
 
 /// The limit for a topic with the default `max.message.bytes`, or a smaller one.
 const MIN_BYTES: usize = 16 << 20;
-/// The limit for any topic.
+/// The upper bound, whatever the topic's settings.
 const MAX_BYTES: usize = 128 << 20;
 /// Escapes, base64 and indentation make a record's text up to this many times larger than the record.
 const EXPANSION: usize = 8;
@@ -24,7 +24,8 @@ impl RecordLimit {
         self.0
     }
 
-    /// Appends to a partial record. A large one gets room for the whole limit at once: doubling would take four times the limit.
+    /// Appends to a partial record. For a large one, reserves the whole limit at once, because repeated doubling would
+    /// use four times the limit.
     #[doc(hidden)]
     pub fn append(self, record: &mut BytesMut, bytes: &[u8]) {
         if record.len() > MIN_BYTES && record.len() + bytes.len() > record.capacity() {

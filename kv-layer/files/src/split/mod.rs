@@ -13,15 +13,14 @@ pub use rows::Rows;
 
 use crate::Result;
 
-/// Bytes that are read at once.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Gives a text piece by piece, and an empty piece at its end.
-pub(crate) fn each_of(mut text: impl Read, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+/// Passes the input to `visit` in chunks, followed by an empty chunk at the end.
+pub(crate) fn for_each_chunk(mut text: impl Read, mut visit: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         let read = text.read(&mut chunk)?;
-        take(&chunk[..read])?;
+        visit(&chunk[..read])?;
         if read == 0 {
             return Ok(());
         }

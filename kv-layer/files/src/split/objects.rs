@@ -1,7 +1,7 @@
-//! A JSON text cut into its objects, however they are laid out: one a line, over several lines, or in a list.
+//! Splits JSON text into top-level objects, whether they are one per line, span several lines, or form an array.
 //!
-//! Where an object ends is all that is looked at; whether it is one is for the parser to say. What is broken is cut off as
-//! soon as that shows, so that an input without an end is not waited for.
+//! Only finds object boundaries; validation is left to the parser. A malformed object is emitted as soon as it is
+//! detected, so that an endless input does not delay the error.
 
 use std::mem;
 
@@ -9,23 +9,23 @@ use bytes::{Bytes, BytesMut};
 
 use super::RecordLimit;
 
-/// Objects out of a text that comes piece by piece.
+/// An incremental splitter for JSON objects.
 #[derive(Debug, Default)]
 pub struct Objects {
-    /// What the text is called in messages.
+    /// The input's name in error messages.
     source: &'static str,
     limit: RecordLimit,
-    /// Ends of lines so far, and before the object that is being read.
+    /// Line breaks seen in total, and before the current object.
     lines: u64,
     lines_before: u64,
     /// The object that is being read.
     object: BytesMut,
-    /// Braces and brackets that are open in it.
+    /// Nesting depth within the current object.
     depth: usize,
     state: State,
-    /// The last byte in it that is no space.
+    /// The last non-whitespace byte.
     last: u8,
-    /// Whether a list around the objects is open.
+    /// Whether the input is inside a top-level array.
     in_list: bool,
 }
 
@@ -37,12 +37,12 @@ enum State {
     Object,
     String,
     Escape,
-    /// What is no object, up to the end of its line.
+    /// Text that is not an object, up to the end of its line.
     Other,
 }
 
 impl Objects {
-    /// Of a text that is called so.
+    /// `source` names the input in error messages.
     pub fn new(source: &'static str) -> Self {
         Objects {
             source,
@@ -50,21 +50,21 @@ impl Objects {
         }
     }
 
-    /// Refuses larger objects.
+    /// Sets the maximum size of an object.
     pub fn with_limit(self, limit: RecordLimit) -> Self {
         Objects { limit, ..self }
     }
 
-    /// Takes the next bytes, none at the end of the text, and gives the objects that are whole, each with the line in which it
-    /// begins.
+    /// Consumes the next chunk; an empty chunk signals the end of input. Returns the completed objects with their
+    /// starting line numbers.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<(u64, Bytes)>, String> {
-        let mut whole = Vec::new();
+        let mut complete = Vec::new();
         let mut begin = 0;
         for (at, byte) in bytes.iter().copied().enumerate() {
-            // An object cannot begin here: the one before is not closed.
-            let is_torn = byte == b'{' && self.state == State::Object && !matches!(self.last, b':' | b',' | b'[');
-            if is_torn {
-                whole.push(self.cut(&bytes[begin..at]));
+            // A `{` where no value can start means that the previous object was not closed.
+            let is_unclosed = byte == b'{' && self.state == State::Object && !matches!(self.last, b':' | b',' | b'[');
+            if is_unclosed {
+                complete.push(self.finish_object(&bytes[begin..at]));
                 begin = at;
             }
             let was_between = self.state == State::Between;
@@ -75,7 +75,7 @@ impl Objects {
             }
             self.lines += u64::from(byte == b'\n');
             if is_end {
-                whole.push(self.cut(&bytes[begin..=at]));
+                complete.push(self.finish_object(&bytes[begin..=at]));
                 begin = at + 1;
             }
         }
@@ -88,7 +88,7 @@ impl Objects {
         }
         if bytes.is_empty() {
             if self.state != State::Between {
-                whole.push(self.cut(&[]));
+                complete.push(self.finish_object(&[]));
             } else if mem::take(&mut self.in_list) {
                 return Err(format!(
                     "{} ends inside an array of records: check whether it is truncated",
@@ -96,10 +96,10 @@ impl Objects {
                 ));
             }
         }
-        Ok(whole)
+        Ok(complete)
     }
 
-    /// Looks at a byte; true where it ends an object, or what is none.
+    /// Advances the state by one byte. Returns true at the end of an object or of an invalid line.
     fn step(&mut self, byte: u8) -> bool {
         match (self.state, byte) {
             (State::Between, b' ' | b'\t' | b'\r' | b'\n') => return false,
@@ -114,7 +114,7 @@ impl Objects {
             (State::String, b'\\') => self.state = State::Escape,
             (State::String, b'"') => self.state = State::Object,
             (State::Escape, _) => self.state = State::String,
-            // No string goes over a line's end.
+            // JSON strings cannot span lines.
             (State::String | State::Other, b'\n') => return true,
             _ => {}
         }
@@ -124,8 +124,8 @@ impl Objects {
         self.state == State::Object && self.depth == 0
     }
 
-    /// What was read of an object, with its last bytes; the next one may begin.
-    fn cut(&mut self, rest: &[u8]) -> (u64, Bytes) {
+    /// Appends `rest`, returns the buffered object with its starting line, and resets the state.
+    fn finish_object(&mut self, rest: &[u8]) -> (u64, Bytes) {
         self.object.extend_from_slice(rest);
         self.state = State::Between;
         (self.lines_before + 1, self.object.split().freeze())
@@ -136,7 +136,7 @@ impl Objects {
 mod tests {
     use super::*;
 
-    /// The objects of a text that comes in pieces of each size.
+    /// Splits `text`, checking that every chunk size gives the same objects.
     fn objects(text: &str) -> Result<Vec<String>, String> {
         let in_pieces = |size: usize| {
             let mut objects = Objects::new("the text");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_found_however_they_are_laid_out() {
+    fn splits_objects_in_any_layout() {
         let (one, two) = ("{\"value\":\"a}\\\"{\"}", "{\n  \"headers\": [\n    {}, {}\n  ]\n}");
         for text in [
             format!("{one}\n{two}\n"),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_ends_where_that_shows() {
+    fn malformed_object_ends_at_first_error() {
         assert_eq!(objects("no\n{}").unwrap(), ["no\n", "{}"]);
         assert_eq!(objects("{\"a\":1\n{}\n").unwrap(), ["{\"a\":1\n", "{}"]);
         assert_eq!(objects("{\"a\n{}").unwrap(), ["{\"a\n", "{}"]);

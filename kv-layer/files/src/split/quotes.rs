@@ -1,6 +1,6 @@
 //! Finds text after the closing quote of a CSV field, as in `"5" pipe`. `csv_core` accepts such a field and drops its quotes.
 
-/// Follows the input of a CSV parser.
+/// Tracks the quoting state of a CSV parser's input.
 #[derive(Debug)]
 pub(super) struct Quotes {
     separator: u8,

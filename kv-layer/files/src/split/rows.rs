@@ -1,4 +1,4 @@
-//! Rows of CSV, as spreadsheets save them: a field may stand in quotes, and then hold separators and line ends.
+//! Splits CSV text into rows. Quoted fields may contain separators and line breaks.
 
 use bytes::Bytes;
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
@@ -6,14 +6,13 @@ use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 use super::RecordLimit;
 use super::quotes::Quotes;
 
-/// The most fields of a row.
 const MAX_FIELDS: usize = 1 << 20;
-const FIRST_BYTES: usize = 4 << 10;
+const INITIAL_BYTES: usize = 4 << 10;
 
-/// Rows out of a text that comes piece by piece.
+/// An incremental splitter for CSV rows.
 #[derive(Debug)]
 pub struct Rows {
-    /// What the text is called in messages.
+    /// The input's name in error messages.
     source: &'static str,
     limit: RecordLimit,
     separator: u8,
@@ -21,17 +20,17 @@ pub struct Rows {
     quotes: Quotes,
     /// Quotes are checked in the rows after this line.
     unchecked_lines: u64,
-    /// The fields of the row that is being read, one behind the other, and where each ends.
+    /// The current row's concatenated fields. `ends` has the end offset of each.
     fields: Vec<u8>,
     written: usize,
     ends: Vec<usize>,
-    ended: usize,
-    /// Rows that were whole.
+    field_count: usize,
+    /// Number of completed rows.
     count: u64,
 }
 
 impl Rows {
-    /// Of a text that is called so.
+    /// `source` names the input in error messages.
     pub fn new(separator: u8, source: &'static str) -> Self {
         Rows {
             source,
@@ -40,15 +39,15 @@ impl Rows {
             quotes: Quotes::new(separator),
             unchecked_lines: 0,
             reader: ReaderBuilder::new().delimiter(separator).build(),
-            fields: vec![0; FIRST_BYTES],
+            fields: vec![0; INITIAL_BYTES],
             written: 0,
             ends: vec![0; 8],
-            ended: 0,
+            field_count: 0,
             count: 0,
         }
     }
 
-    /// Refuses larger rows.
+    /// Sets the maximum size of a row.
     pub fn with_limit(self, limit: RecordLimit) -> Self {
         Rows { limit, ..self }
     }
@@ -61,13 +60,13 @@ impl Rows {
         }
     }
 
-    /// Takes the next bytes, none at the end of the text, and adds the rows that are whole, each with the line in which it
-    /// begins. Empty lines are none.
+    /// Consumes the next chunk; an empty chunk signals the end of input. Appends the completed rows with their starting
+    /// line numbers. Skips empty lines.
     pub fn push(&mut self, bytes: &[u8], rows: &mut Vec<(u64, Vec<Bytes>)>) -> Result<(), String> {
         if !bytes.is_empty() {
             return self.read(bytes, rows);
         }
-        // A line end ends a row, unless it stands in quotes.
+        // A line break completes the last row, unless a quote is still open.
         self.read(b"\n", rows)?;
         match self.written {
             0 => self.read(b"", rows),
@@ -83,13 +82,13 @@ impl Rows {
     fn read(&mut self, mut bytes: &[u8], rows: &mut Vec<(u64, Vec<Bytes>)>) -> Result<(), String> {
         let is_end = bytes.is_empty();
         loop {
-            let (fields, ends) = (&mut self.fields[self.written..], &mut self.ends[self.ended..]);
+            let (fields, ends) = (&mut self.fields[self.written..], &mut self.ends[self.field_count..]);
             let (result, read, written, ended) = self.reader.read_record(bytes, fields, ends);
             let has_ended_line = bytes[..read].ends_with(b"\n");
             self.quotes.scan(&bytes[..read]);
             bytes = &bytes[read..];
             self.written += written;
-            self.ended += ended;
+            self.field_count += ended;
             match result {
                 ReadRecordResult::InputEmpty if is_end => {}
                 ReadRecordResult::InputEmpty | ReadRecordResult::End => return Ok(()),
@@ -108,16 +107,16 @@ impl Rows {
                 ReadRecordResult::OutputEndsFull => self.ends.resize(self.ends.len() * 2, 0),
                 ReadRecordResult::Record => {
                     let row = Bytes::copy_from_slice(&self.fields[..self.written]);
-                    let ends = &self.ends[..self.ended];
+                    let ends = &self.ends[..self.field_count];
                     let starts = std::iter::once(&0).chain(ends);
                     let fields: Vec<_> = starts.zip(ends).map(|(start, end)| row.slice(*start..*end)).collect();
                     let line = self.line(has_ended_line);
                     self.check_quotes(line, &fields)?;
                     self.count += 1;
                     rows.push((line, fields));
-                    (self.written, self.ended) = (0, 0);
+                    (self.written, self.field_count) = (0, 0);
                     if bytes.is_empty() && !is_end {
-                        // No bytes would tell the reader that the text has ended.
+                        // The reader would take an empty slice as the end of input.
                         return Ok(());
                     }
                 }
@@ -133,12 +132,12 @@ impl Rows {
         self.reader.line().saturating_sub(line_ends as u64).max(self.count + 1)
     }
 
-    /// Refuses a row in which a quote that is probably text was read as CSV syntax.
+    /// Rejects a row in which a probably literal quote was parsed as CSV syntax.
     fn check_quotes(&mut self, line: u64, fields: &[Bytes]) -> Result<(), String> {
         let has_trailing_text = self.quotes.take_trailing_text();
         if line <= self.unchecked_lines {
             Ok(())
-        } else if self.separator == b'\t' && holds_rows(fields) {
+        } else if self.separator == b'\t' && cell_spans_rows(fields) {
             Err(format!(
                 "line {line}: a cell starts with a quote and would include the following rows: write a literal quote as in \
                  \"\"\"5 pipe\", or save the file with commas if the cell really contains tabs and line breaks"
@@ -156,7 +155,7 @@ impl Rows {
 
 /// Whether a cell has a line break and the tabs of a whole row. Many programs write TSV without any quoting, so its first quote
 /// was probably text.
-fn holds_rows(cells: &[Bytes]) -> bool {
+fn cell_spans_rows(cells: &[Bytes]) -> bool {
     let tabs = |cell: &Bytes| cell.iter().filter(|byte| **byte == b'\t').count();
     let has_line_break = |cell: &Bytes| cell.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
     let separators = cells.len().saturating_sub(1).max(1);
@@ -170,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_and_their_lines_are_the_same_in_pieces_of_any_size() {
+    fn rows_and_line_numbers_do_not_depend_on_chunk_size() {
         let text = b"a,b\r\n\r\n\"c\r\n\"\"\",\nd\n\ne,f";
         let expected = [
             (1, vec!["a", "b"]),

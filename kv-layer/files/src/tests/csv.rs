@@ -1,6 +1,6 @@
-//! CSV as people save it, and as sheets open it.
+//! Import of real-world CSV variants, and spreadsheet-safe export.
 
-use super::{exported, file_of, lines, lines_of, reading};
+use super::{exported, file_of, lines, lines_of, options};
 use crate::{Decimal, FieldTypes, Format, ImportOptions, Settings, read_with_types};
 
 const PLAIN: &str = "id,name,zip,price,vip\n1,Zoë €,01234,1.5,TRUE\n2,\"B, \"\"o\"\"\",12345,,false\n";
@@ -18,7 +18,7 @@ fn csv(values: &[&str]) -> String {
 }
 
 #[test]
-fn the_ways_to_save_a_sheet_give_the_same_rows() {
+fn csv_dialects_and_encodings_give_same_rows() {
     let semicolons = "id;name;zip;price;vip\n1;Zoë €;01234;1,5;TRUE\n2;\"B, \"\"o\"\"\";12345;;false\n";
     let utf_16 = format!("\u{feff}{}", semicolons.replace(';', "\t"));
     let windows = PLAIN
@@ -39,7 +39,7 @@ fn the_ways_to_save_a_sheet_give_the_same_rows() {
     ];
     for file in files {
         assert_eq!(
-            lines(&file, &reading(&["ID"])).unwrap().0,
+            lines(&file, &options(&["ID"])).unwrap().0,
             ROWS,
             "{}",
             file.escape_ascii()
@@ -48,8 +48,8 @@ fn the_ways_to_save_a_sheet_give_the_same_rows() {
 }
 
 #[test]
-fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
-    let (rows, notes) = lines("id;n\n1;1,500\n2;7\n", &reading(&["id"])).unwrap();
+fn ambiguous_numbers_stay_text_with_warning() {
+    let (rows, notes) = lines("id;n\n1;1,500\n2;7\n", &options(&["id"])).unwrap();
     assert_eq!(rows, [r#"1 {"id":1,"n":"1,500"}"#, r#"2 {"id":2,"n":"7"}"#]);
     assert!(
         notes.contains("\"n\" was read as text") && notes.contains("line 2 contains \"1,500\""),
@@ -57,7 +57,7 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
     );
     let notes = lines(
         "id,a,b,c,d\n1,\"1,234.5\",(7),31.01.2024,007\nTotal,,,,\n",
-        &reading(&["id"]),
+        &options(&["id"]),
     )
     .unwrap()
     .1;
@@ -65,7 +65,7 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
     assert_eq!(told, [true, true, false, false, true], "{notes}");
     let as_text = ImportOptions {
         texts: vec!["id".to_owned()],
-        ..reading(&["id"])
+        ..options(&["id"])
     };
     assert_eq!(
         lines("id,n:text,q\n1,2,'=3\n", &as_text).unwrap().0,
@@ -75,7 +75,7 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
 
 #[test]
 fn a_point_that_may_separate_thousands_is_not_read_as_a_decimal_point() {
-    let read = |text: &str| lines(text, &reading(&["id"])).unwrap();
+    let read = |text: &str| lines(text, &options(&["id"])).unwrap();
     for separator in [";", "\t"] {
         let (rows, notes) = read(&"id;qty;price\na;950;1,5\nb;1.200;2,75\n".replace(';', separator));
         assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":2.75}"#);
@@ -109,13 +109,13 @@ fn a_point_that_may_separate_thousands_is_not_read_as_a_decimal_point() {
     assert!(notes.contains("--decimal comma"), "{notes}");
     let export = csv(&[r#"{"n":1.125,"text":"1,5"}"#]);
     assert_eq!(
-        lines(export, &reading(&[])).unwrap().0,
+        lines(export, &options(&[])).unwrap().0,
         [r#"a {"n":1.125,"text":"1,5"}"#]
     );
 }
 
 #[test]
-fn a_declared_decimal_separator_decides() {
+fn declared_decimal_separator_overrides_detection() {
     for (cell, with_point, with_comma) in [
         ("1.200", "1.200", "1200"),
         ("1,200", "1200", "1.200"),
@@ -134,7 +134,7 @@ fn a_declared_decimal_separator_decides() {
         for (decimal, number) in [(Decimal::Point, with_point), (Decimal::Comma, with_comma)] {
             for separator in [',', ';'] {
                 let file = file_of(format!("id{separator}n\na{separator}\"{cell}\"\n").as_bytes());
-                let read = read_with_types(file, &reading(&["id"]), FieldTypes::default(), Some(decimal));
+                let read = read_with_types(file, &options(&["id"]), FieldTypes::default(), Some(decimal));
                 let value = match number {
                     "" => format!("\"{cell}\""),
                     number => number.to_owned(),
@@ -150,21 +150,21 @@ fn a_declared_decimal_separator_decides() {
 }
 
 #[test]
-fn a_quote_in_a_file_with_tabs_does_not_swallow_rows() {
-    let problem = lines("id\tsize\n1\t\"big\n2\tsmall\n3\t6\"\n", &reading(&["id"])).unwrap_err();
+fn stray_quote_in_tsv_does_not_swallow_rows() {
+    let problem = lines("id\tsize\n1\t\"big\n2\tsmall\n3\t6\"\n", &options(&["id"])).unwrap_err();
     assert!(problem.starts_with("line 2: a cell starts with a quote"), "{problem}");
-    let rows = lines("id\tnote\n1\t\"two\nlines\"\n", &reading(&["id"])).unwrap().0;
+    let rows = lines("id\tnote\n1\t\"two\nlines\"\n", &options(&["id"])).unwrap().0;
     assert_eq!(rows, [r#"1 {"id":1,"note":"two\nlines"}"#]);
 }
 
 #[test]
-fn quotes_within_a_cell_are_kept_or_refused() {
+fn quotes_inside_cell_are_preserved_or_rejected() {
     for text in [
         "id\tsize\n1\t\"big\" pipe\n",
         "id,size\n1,\"a \"b\" c\"\n",
         "id,size\n1,\"big\n2,6\" pipe\n",
     ] {
-        let problem = lines(text, &reading(&["id"])).unwrap_err();
+        let problem = lines(text, &options(&["id"])).unwrap_err();
         assert!(
             problem.starts_with("line 2: a cell has text after its closing quote"),
             "{problem}"
@@ -172,14 +172,14 @@ fn quotes_within_a_cell_are_kept_or_refused() {
     }
     let text = "\"Pipes\" of 2024\nid, a, b\n1,6\" \"x\" y,\"c\"\"\" \n";
     assert_eq!(
-        lines(text, &reading(&["id"])).unwrap().0,
+        lines(text, &options(&["id"])).unwrap().0,
         [r#"1 {"id":1,"a":"6\" \"x\" y","b":"c\""}"#]
     );
 }
 
 #[test]
-fn codes_and_long_numbers_keep_their_spelling() {
-    let read = |cells: [&str; 2]| lines(format!("id,n\na,{}\nb,{}\n", cells[0], cells[1]), &reading(&["id"])).unwrap();
+fn preserves_codes_and_long_numbers_verbatim() {
+    let read = |cells: [&str; 2]| lines(format!("id,n\na,{}\nb,{}\n", cells[0], cells[1]), &options(&["id"])).unwrap();
     for cell in ["12E3", "1e5", "007", "+47", "NaN", "inf", "true", "null"] {
         let (rows, notes) = read([cell, "5003"]);
         assert_eq!(
@@ -206,7 +206,7 @@ fn codes_and_long_numbers_keep_their_spelling() {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_line() {
+fn errors_report_line_number() {
     for (text, said) in [
         (
             &b"id,a\r\n1,\"x\r\ny\"\r\n\r\n2,b,c\r\n"[..],
@@ -226,13 +226,13 @@ fn what_is_wrong_is_named_with_its_line() {
             "no header line has the --key column \"id\"; line 1 has \"nr\", \"a\"",
         ),
     ] {
-        let problem = lines(text, &reading(&["id"])).unwrap_err();
+        let problem = lines(text, &options(&["id"])).unwrap_err();
         assert!(problem.starts_with(said), "{problem}");
     }
 }
 
 #[test]
-fn no_text_becomes_a_formula() {
+fn export_escapes_spreadsheet_formulas() {
     let file = csv(&[
         r#"{"=a":"=1+1","n":-1}"#,
         r#"{"=a":" @x"}"#,
@@ -243,9 +243,9 @@ fn no_text_becomes_a_formula() {
 }
 
 #[test]
-fn a_cell_that_was_changed_counts_more_than_the_rest() {
+fn edited_cell_overrides_rest_column() {
     let file = csv(&[r#"{"zip":"12345","note":null}"#]);
     assert_eq!(file, "_key,zip:text,note,_rest\na,12345,,\"{\"\"note\"\":null}\"\n");
-    let rows = lines(file.replace(",,", ",new,"), &reading(&[])).unwrap().0;
+    let rows = lines(file.replace(",,", ",new,"), &options(&[])).unwrap().0;
     assert_eq!(rows, [r#"a {"zip":"12345","note":"new"}"#]);
 }

@@ -1,6 +1,6 @@
 //! Imports into a table that has rows.
 
-use super::{file_of, lines_of, reading};
+use super::{file_of, lines_of, options};
 use crate::{FieldTypes, read_with_types, untyped_columns};
 
 const ROW: &str = r#"{"zip":"0150","n":1,"ok":true,"tags":[],"none":null}"#;
@@ -10,7 +10,7 @@ fn import(table: &[&str], text: &str) -> Result<(Vec<String>, String), String> {
     table.iter().for_each(|row| types.note(row.as_bytes()));
     lines_of(read_with_types(
         file_of(text.as_bytes()),
-        &reading(&["id"]),
+        &options(&["id"]),
         types,
         None,
     ))
@@ -33,7 +33,7 @@ fn csv_columns_take_the_types_of_the_table() {
 }
 
 #[test]
-fn a_cell_that_does_not_fit_the_table_is_refused_unless_text_is_declared() {
+fn rejects_cell_of_wrong_type_unless_declared_text() {
     for (column, first, second) in [
         ("n", "7", "007"),
         ("n", "7", "+47"),
@@ -55,7 +55,7 @@ fn a_cell_that_does_not_fit_the_table_is_refused_unless_text_is_declared() {
 }
 
 #[test]
-fn a_mixed_field_and_a_typed_file_are_noted() {
+fn warns_about_mixed_field_types_and_json_type_conflicts() {
     let (rows, notes) = import(&[ROW, r#"{"zip":1}"#], "id,zip\nb,5003\n").unwrap();
     assert_eq!(rows, [r#"b {"id":"b","zip":5003}"#]);
     assert!(notes.contains("several types in field \"zip\""), "{notes}");
@@ -71,7 +71,7 @@ fn a_mixed_field_and_a_typed_file_are_noted() {
 
 #[test]
 fn the_types_are_complete_when_each_untyped_column_has_had_a_value() {
-    let columns = untyped_columns(&file_of(b"_key,a,b:text,c,_rest\n"), &reading(&[])).unwrap();
+    let columns = untyped_columns(&file_of(b"_key,a,b:text,c,_rest\n"), &options(&[])).unwrap();
     assert_eq!(columns, ["a", "c"]);
     let mut types = FieldTypes::wanting(columns);
     types.note(br#"{"a":1,"b":1,"c":null}"#);

@@ -1,17 +1,17 @@
-//! JSON is read as tables read it.
+//! JSON import, and its agreement with the table engine's parser.
 
 use model::Picker;
 use proptest::prelude::*;
 
 use super::round_trip::object;
-use super::{lines, reading};
+use super::{lines, options};
 use crate::json::{self, Number};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_row_is_what_a_table_takes_for_one(
+    fn is_object_agrees_with_table_parser(
         object in object(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), prop::sample::select(b"\"\\{}[],:0-.eu \n\x01\xff".to_vec()), any::<bool>()), 0..3),
     ) {
@@ -24,7 +24,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_are_read_as_rust_reads_them(text in "-?(0|[1-9][0-9]{0,20})(\\.[0-9]{1,20})?(e-?[0-9]{1,3})?") {
+    fn number_parsing_agrees_with_std(text in "-?(0|[1-9][0-9]{0,20})(\\.[0-9]{1,20})?(e-?[0-9]{1,3})?") {
         let number = Number::of(text.as_bytes()).unwrap();
         prop_assert_eq!(number.float().map(f64::to_bits), text.parse().ok().map(f64::to_bits));
         prop_assert_eq!(number.int(), text.parse().ok().filter(|_| text != "-0"));
@@ -32,27 +32,27 @@ proptest! {
 }
 
 #[test]
-fn no_depth_is_too_much() {
+fn validates_arbitrarily_deep_nesting() {
     let deep = format!("{{\"a\":{}1{}}}", "[{\"b\":".repeat(100_000), "}]".repeat(100_000));
     assert!(json::is_object(deep.as_bytes()));
     assert!(!json::is_object(deep.replacen("}]", "]}", 1).as_bytes()));
 }
 
 #[test]
-fn objects_are_read_however_they_are_laid_out() {
+fn imports_objects_in_any_layout() {
     let expected = ["1 {\"id\":1,\"n\":1.50}", "b {\"id\":\"b\"}"];
     for text in [
         "{\"id\":1,\"n\":1.50}\n{\"id\":\"b\"}",
         "\u{feff}[\r\n {\r\n  \"id\": 1,\r\n  \"n\": 1.50\r\n },\r\n {\"id\": \"b\"}\r\n]\r\n",
     ] {
-        assert_eq!(lines(text, &reading(&["id"])).unwrap().0, expected);
+        assert_eq!(lines(text, &options(&["id"])).unwrap().0, expected);
     }
-    let joined = lines("{\"a\":\"x/%\",\"b\":7}", &reading(&["a", "b"])).unwrap().0;
+    let joined = lines("{\"a\":\"x/%\",\"b\":7}", &options(&["a", "b"])).unwrap().0;
     assert_eq!(joined, ["x%2F%25/7 {\"a\":\"x/%\",\"b\":7}"]);
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_line() {
+fn errors_report_line_number() {
     for (text, keys, said) in [
         (
             "{\"id\":1}\n\n{\"id\":2,}\n",
@@ -85,7 +85,7 @@ fn what_is_wrong_is_named_with_its_line() {
         ("PK\u{3}\u{4}", &[], "the file is a spreadsheet"),
         ("PAR1 and no more of it", &[], "the Parquet footer is missing"),
     ] {
-        let problem = lines(text, &reading(keys)).unwrap_err();
+        let problem = lines(text, &options(keys)).unwrap_err();
         assert!(problem.starts_with(said), "{problem}");
     }
 }

@@ -2,11 +2,11 @@
 
 use std::io::{self, Read, Seek};
 
-use super::{lines, reading, settings};
+use super::{lines, options, settings};
 use crate::{Destination, ImportOptions, copy_stream};
 
 const LIMIT: usize = 128 << 20;
-/// The beginning of a file whose last record goes on for ever, and what the error starts with.
+/// Pairs of a file prefix whose last record never ends, and the expected start of the error.
 const ENDLESS: [(&str, &str); 4] = [
     (
         "id,a\n1,x\n2,\"",
@@ -21,16 +21,16 @@ const ENDLESS: [(&str, &str); 4] = [
 ];
 
 #[test]
-fn the_text_of_a_record_may_be_much_larger_than_its_row() {
+fn whitespace_does_not_count_toward_row_size_limit() {
     let text = format!("{{\"id\":\"a\",{}\"n\":1}}", " ".repeat(17 << 20));
-    assert_eq!(lines(text, &reading(&["id"])).unwrap().0, [r#"a {"id":"a","n":1}"#]);
+    assert_eq!(lines(text, &options(&["id"])).unwrap().0, [r#"a {"id":"a","n":1}"#]);
 }
 
 #[test]
 fn a_stream_is_not_copied_beyond_an_oversized_record() {
     for (beginning, expected) in ENDLESS {
         let mut rest = io::repeat(b'x').take(2 * LIMIT as u64);
-        let problem = copy_stream(beginning.as_bytes().chain(&mut rest), &reading(&["id"])).unwrap_err();
+        let problem = copy_stream(beginning.as_bytes().chain(&mut rest), &options(&["id"])).unwrap_err();
         assert!(problem.to_string().starts_with(expected), "{problem}");
         assert!(rest.limit() > LIMIT as u64 / 2);
     }
@@ -45,7 +45,7 @@ fn a_long_stream_is_copied_unchanged() {
         ("PAR1", cell),
     ] {
         let text = first.to_owned() + &row.repeat(3000);
-        let mut copy = copy_stream(text.as_bytes(), &reading(&["id"])).unwrap();
+        let mut copy = copy_stream(text.as_bytes(), &options(&["id"])).unwrap();
         copy.rewind().unwrap();
         assert!(io::read_to_string(copy).unwrap() == text);
     }
@@ -55,7 +55,7 @@ fn a_long_stream_is_copied_unchanged() {
 fn a_row_may_be_as_large_as_max_message_bytes() {
     let reading = ImportOptions {
         destination: Destination::New(settings(&[("max.message.bytes", "20000000")])),
-        ..reading(&["id"])
+        ..options(&["id"])
     };
     let rows = lines(format!("id,a\n1,{}\n", "x".repeat(17 << 20)), &reading)
         .unwrap()

@@ -1,4 +1,4 @@
-//! Rows out and in again, and files of others. A property that fails prints its input and its seed.
+//! Round-trip tests, and imports of files from other programs. A failing property test prints its input and seed.
 
 mod csv;
 mod field_types;
@@ -14,8 +14,8 @@ use crate::{Destination, Format, ImportOptions, Origin, Read, Result, Row, Setti
 
 const NOW_MS: i64 = 1_000;
 
-/// Key, value and end.
-type Owned = (Vec<u8>, Vec<u8>, Option<i64>);
+/// Key, value and expiry.
+type OwnedRow = (Vec<u8>, Vec<u8>, Option<i64>);
 
 fn settings(settings: &[(&str, &str)]) -> Settings {
     let owned = settings
@@ -24,7 +24,7 @@ fn settings(settings: &[(&str, &str)]) -> Settings {
     owned.collect()
 }
 
-fn reading(keys: &[&str]) -> ImportOptions {
+fn options(keys: &[&str]) -> ImportOptions {
     ImportOptions {
         format: None,
         keys: keys.iter().map(ToString::to_string).collect(),
@@ -45,7 +45,7 @@ fn origin(settings: Settings) -> Origin {
     }
 }
 
-fn exported(rows: &[Owned], settings: Settings, format: Format) -> Vec<u8> {
+fn exported(rows: &[OwnedRow], settings: Settings, format: Format) -> Vec<u8> {
     let mut spool = Spool::new(&std::env::temp_dir(), NOW_MS).unwrap();
     for (key, value, expires) in rows {
         spool
@@ -61,8 +61,8 @@ fn exported(rows: &[Owned], settings: Settings, format: Format) -> Vec<u8> {
     file
 }
 
-fn imported(bytes: &[u8], reading: &ImportOptions) -> Result<Read> {
-    crate::read(file_of(bytes), reading)
+fn imported(bytes: &[u8], options: &ImportOptions) -> Result<Read> {
+    crate::read(file_of(bytes), options)
 }
 
 fn file_of(bytes: &[u8]) -> std::fs::File {
@@ -71,7 +71,7 @@ fn file_of(bytes: &[u8]) -> std::fs::File {
     file
 }
 
-fn rows_of(spool: Spool) -> Vec<Owned> {
+fn rows_of(spool: Spool) -> Vec<OwnedRow> {
     let mut all = Vec::new();
     let take = |row: Row<'_>| {
         all.push((row.key.to_vec(), row.value.to_vec(), row.expires));
@@ -81,14 +81,14 @@ fn rows_of(spool: Spool) -> Vec<Owned> {
     all
 }
 
-/// The rows of a file, each as `KEY VALUE`, and the notes; or what is wrong with it.
-fn lines(bytes: impl AsRef<[u8]>, reading: &ImportOptions) -> Result<(Vec<String>, String), String> {
-    lines_of(imported(bytes.as_ref(), reading))
+/// Imports a file. Returns its rows as `KEY VALUE` with the notes, or the error message.
+fn lines(bytes: impl AsRef<[u8]>, options: &ImportOptions) -> Result<(Vec<String>, String), String> {
+    lines_of(imported(bytes.as_ref(), options))
 }
 
 fn lines_of(read: Result<Read>) -> Result<(Vec<String>, String), String> {
     let read = read.map_err(|problem| problem.to_string())?;
-    let line = |(key, value, _): Owned| String::from_utf8([key, value].join(&b' ')).unwrap();
+    let line = |(key, value, _): OwnedRow| String::from_utf8([key, value].join(&b' ')).unwrap();
     Ok((
         rows_of(read.spool).into_iter().map(line).collect(),
         read.notes.join("\n"),

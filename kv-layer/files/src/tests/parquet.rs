@@ -1,4 +1,4 @@
-//! Parquet files of other programs, and numbers that a float would change.
+//! Parquet files from other writers, and numbers that would lose precision as floats.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 
-use super::{exported, lines, reading};
+use super::{exported, lines, options};
 use crate::json::Number;
 use crate::{Format, Settings};
 
@@ -29,8 +29,8 @@ fn file<T: DataType>(columns: &str, values: &[T::T]) -> Vec<u8> {
 }
 
 #[test]
-fn duplicate_columns_are_refused_and_nan_is_noted() {
-    let read = |columns: &str| lines(file::<DoubleType>(columns, &[1.5, f64::NAN]), &reading(&["id"]));
+fn rejects_duplicate_columns_and_warns_about_nan() {
+    let read = |columns: &str| lines(file::<DoubleType>(columns, &[1.5, f64::NAN]), &options(&["id"]));
     let problem = read("required double id; required double id;").unwrap_err();
     assert_eq!(problem, "two columns are named \"id\": rename one");
     let (rows, notes) = read("required double id; required double n;").unwrap();
@@ -41,7 +41,7 @@ fn duplicate_columns_are_refused_and_nan_is_noted() {
 #[test]
 fn an_oversized_value_or_page_is_refused() {
     let mut file = file::<ByteArrayType>("required binary id (STRING);", &[vec![b'x'; 17 << 20].into()]);
-    let problem = lines(&file, &reading(&["id"])).unwrap_err();
+    let problem = lines(&file, &options(&["id"])).unwrap_err();
     assert!(
         problem.starts_with("row 1: ") && !problem.contains("16777216"),
         "{problem}"
@@ -49,7 +49,7 @@ fn an_oversized_value_or_page_is_refused() {
     // The first page now declares 1.5 GiB, which takes a byte more. Its data is never reached.
     assert_eq!(file[4..7], [0x15, 0, 0x15]);
     file[7..12].copy_from_slice(&[0x80, 0x80, 0x80, 0x80, 0x0c]);
-    let problem = lines(&file, &reading(&["id"])).unwrap_err();
+    let problem = lines(&file, &options(&["id"])).unwrap_err();
     assert!(
         problem.starts_with("row 1: a page") && problem.contains("exceeds the limit"),
         "{problem}"
@@ -57,7 +57,7 @@ fn an_oversized_value_or_page_is_refused() {
 }
 
 #[test]
-fn a_decimal_that_a_float_would_change_keeps_its_digits() {
+fn high_precision_decimals_round_trip_exactly() {
     for number in [
         "99999999999999.99",
         "9007199254740993.0",
@@ -70,7 +70,7 @@ fn a_decimal_that_a_float_would_change_keeps_its_digits() {
             Settings::new(),
             Format::Parquet,
         );
-        assert_eq!(lines(file, &reading(&[])).unwrap().0, [format!("k {row}")]);
+        assert_eq!(lines(file, &options(&[])).unwrap().0, [format!("k {row}")]);
     }
     for float in [
         "0.30000000000000004",

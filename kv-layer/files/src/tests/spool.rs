@@ -1,4 +1,4 @@
-//! The latest record of each key, and the keys of records.
+//! Deduplication in the spool, and key decoding.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::{NOW_MS, rows_of, settings};
 use crate::{Layout, Row, Spool};
 
-/// A key, and its value's length and end unless it is deleted.
+/// A key with its value length and expiry, or `None` for a tombstone.
 type Record = (u32, Option<(usize, Option<i64>)>);
 
 fn check(records: impl IntoIterator<Item = Record>) {
@@ -39,7 +39,7 @@ fn check(records: impl IntoIterator<Item = Record>) {
 
 proptest! {
     #[test]
-    fn the_latest_of_each_key_stays(
+    fn keeps_latest_record_of_each_key(
         records in prop::collection::vec(
             (0..12u32, prop::option::of((prop_oneof![9 => 0..9usize, 1 => Just(100_000)], prop::option::of(-5..2 * NOW_MS)))),
             0..80,
@@ -50,12 +50,12 @@ proptest! {
 }
 
 #[test]
-fn also_where_the_hashes_go_to_the_disk() {
+fn deduplicates_when_hashes_spill_to_disk() {
     check((0..9_000).map(|turn| (turn % 7, (turn % 5 > 0).then_some((1, None)))));
 }
 
 #[test]
-fn keys_are_shown_as_the_table_shows_them() {
+fn layout_decodes_keys_like_table_engine() {
     let keys: [&[u8]; 9] = [
         b"42",
         b"042",

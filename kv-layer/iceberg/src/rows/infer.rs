@@ -9,14 +9,14 @@ use super::json::{self, Members};
 use super::schema::{Kind, Schema, Struct};
 use crate::Result;
 
-/// Columns are added while a table has fewer, and a struct within it.
+/// Limits on inferred columns: in the whole table, and in one nested struct.
 const MAX_COLUMNS: usize = 1000;
-const MAX_NESTED: usize = 200;
-/// So many structs and lists lie within each other.
+const MAX_STRUCT_FIELDS: usize = 200;
+/// Maximum nesting of structs and lists.
 pub(super) const MAX_DEPTH: usize = 7;
 /// The longest name of a field that gets a column.
 const MAX_NAME_BYTES: usize = 128;
-/// What readers call the columns that they add.
+/// Names of the metadata columns that Iceberg readers add.
 const RESERVED: [&str; 10] = [
     "_file",
     "_pos",
@@ -30,7 +30,7 @@ const RESERVED: [&str; 10] = [
     "_commit_snapshot_id",
 ];
 
-/// A field whose type a user has named: `price=double`.
+/// A field with a user-declared type, such as `price=double`.
 #[derive(Debug, Clone)]
 pub struct Declared {
     field: String,
@@ -42,19 +42,24 @@ impl FromStr for Declared {
 
     fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
         let declared = text.rsplit_once('=').and_then(|(field, kind)| {
-            let kind = Kind::named(kind).filter(|kind| !matches!(kind, Kind::Binary))?;
+            let kind = Kind::from_name(kind).filter(|kind| !matches!(kind, Kind::Binary))?;
             let field = field.to_owned();
-            is_name(&field).then_some(Declared { field, kind })
+            is_valid_name(&field).then_some(Declared { field, kind })
         });
         declared.ok_or("expected FIELD=TYPE, where TYPE is boolean, int, long, double, string, timestamptz or json")
     }
 }
 
 impl Schema {
-    /// Adds those of these columns that it lacks.
+    /// Adds the declared columns that do not exist yet.
     pub(crate) fn declare(&mut self, columns: &[Declared]) -> Result<()> {
         for Declared { field, kind } in columns {
-            match self.root.places(field).first().map(|place| &self.root.columns[*place]) {
+            match self
+                .root
+                .columns_for(field)
+                .first()
+                .map(|index| &self.root.columns[*index])
+            {
                 Some(column) if column.kind.name() == kind.name() => {}
                 Some(column) => {
                     bail!(
@@ -65,7 +70,7 @@ impl Schema {
                 }
                 None => {
                     self.last_id += 1;
-                    add(&mut self.root, field, self.last_id, kind.clone());
+                    add_column(&mut self.root, field, self.last_id, kind.clone());
                 }
             }
         }
@@ -75,11 +80,11 @@ impl Schema {
     /// Adds the columns that these objects need.
     pub(crate) fn infer<'j>(&mut self, objects: impl Iterator<Item = Members<'j>>) {
         let mut inference = Inference {
-            settled: self.last_id,
+            last_fixed_id: self.last_id,
             last_id: self.last_id,
             leaves: self.root.columns.iter().map(|it| it.kind.leaves()).sum(),
         };
-        objects.for_each(|members| inference.fields(&mut self.root, &members, 0));
+        objects.for_each(|members| inference.infer_fields(&mut self.root, &members, 0));
         self.last_id = inference.last_id;
     }
 }
@@ -87,49 +92,49 @@ impl Schema {
 /// The state of one pass over new values.
 #[derive(Clone, Copy)]
 struct Inference {
-    /// Columns with higher ids are in no file yet.
-    settled: i32,
+    /// Columns with higher ids are not in any data file yet, so their types can still be widened.
+    last_fixed_id: i32,
     last_id: i32,
     leaves: usize,
 }
 
 impl Inference {
-    fn fields(&mut self, fields: &mut Struct, members: &Members<'_>, depth: usize) {
+    fn infer_fields(&mut self, fields: &mut Struct, members: &Members<'_>, depth: usize) {
         for (name, value) in members.iter().filter(|(_, value)| *value != "null") {
-            if let Some(place) = fields.taker(name, value) {
-                self.within(&mut fields.columns[place].kind, value, depth);
+            if let Some(index) = fields.accepting_column(name, value) {
+                self.infer_nested(&mut fields.columns[index].kind, value, depth);
                 continue;
             }
-            let unsettled = fields
-                .places(name)
+            let widenable = fields
+                .columns_for(name)
                 .iter()
-                .filter(|it| fields.columns[**it].id > self.settled);
-            let wider = { unsettled }.find_map(|it| Some((*it, widened(&fields.columns[*it].kind, value)?)));
-            if let Some((place, kind)) = wider {
-                fields.columns[place].kind = kind;
-            } else if is_name(name)
-                && (depth == 0 || fields.columns.len() < MAX_NESTED)
+                .filter(|it| fields.columns[**it].id > self.last_fixed_id);
+            let wider = { widenable }.find_map(|it| Some((*it, widened(&fields.columns[*it].kind, value)?)));
+            if let Some((index, kind)) = wider {
+                fields.columns[index].kind = kind;
+            } else if is_valid_name(name)
+                && (depth == 0 || fields.columns.len() < MAX_STRUCT_FIELDS)
                 && let Some(kind) = self.kind_of(value, depth)
             {
-                add(fields, name, self.next_id(), kind);
+                add_column(fields, name, self.next_id(), kind);
             }
         }
     }
 
-    /// Looks for new fields in a value that is of this type.
-    fn within(&mut self, kind: &mut Kind, value: &str, depth: usize) {
+    /// Adds columns for new fields nested in a value of this type.
+    fn infer_nested(&mut self, kind: &mut Kind, value: &str, depth: usize) {
         match kind {
-            Kind::Struct(fields) => self.fields(fields, &json::members(value).unwrap_or_default(), depth + 1),
+            Kind::Struct(fields) => self.infer_fields(fields, &json::members(value).unwrap_or_default(), depth + 1),
             Kind::List(_, element) if matches!(**element, Kind::Struct(_) | Kind::List(..)) => {
                 for value in json::elements(value).unwrap_or_default() {
-                    self.within(element, value, depth + 1);
+                    self.infer_nested(element, value, depth + 1);
                 }
             }
             _ => {}
         }
     }
 
-    /// The type of a new column for a value. Where there is none, no id is used up.
+    /// Infers the type of a new column. Consumes no field id if it returns `None`.
     fn kind_of(&mut self, value: &str, depth: usize) -> Option<Kind> {
         if self.leaves >= MAX_COLUMNS || depth > MAX_DEPTH {
             return None;
@@ -141,7 +146,7 @@ impl Inference {
                 let elements = json::elements(value)?;
                 let element = elements.iter().find_map(|it| trial.kind_of(it, depth + 1))?;
                 let list = Kind::List(trial.next_id(), Box::new(element));
-                if list.takes(value) {
+                if list.accepts(value) {
                     list
                 } else {
                     widened(&list, value)?
@@ -150,10 +155,10 @@ impl Inference {
             _ => {
                 trial.leaves += 1;
                 let kinds = [Kind::Boolean, Kind::Long, Kind::Double, Kind::Text];
-                kinds.into_iter().find(|kind| kind.takes(value))?
+                kinds.into_iter().find(|kind| kind.accepts(value))?
             }
         };
-        trial.within(&mut kind, value, depth);
+        trial.infer_nested(&mut kind, value, depth);
         (kind.leaves() > 0).then(|| {
             *self = trial;
             kind
@@ -166,7 +171,7 @@ impl Inference {
     }
 }
 
-/// The type with floats for its whole numbers, if that takes the value.
+/// Widens `long` to `double`, also within lists, if the result accepts the value.
 fn widened(kind: &Kind, value: &str) -> Option<Kind> {
     fn wider(kind: &Kind) -> Option<Kind> {
         match kind {
@@ -175,17 +180,17 @@ fn widened(kind: &Kind, value: &str) -> Option<Kind> {
             _ => None,
         }
     }
-    wider(kind).filter(|kind| kind.takes(value))
+    wider(kind).filter(|kind| kind.accepts(value))
 }
 
-fn is_name(field: &str) -> bool {
+fn is_valid_name(field: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&field.len())
 }
 
-/// A column is called as its field, in letters, digits and `_`: a dot would be taken for a path.
-fn add(fields: &mut Struct, field: &str, id: i32, kind: Kind) {
+/// Names a column after its field, using only letters, digits and `_`, because readers would parse a dot as a path.
+fn add_column(fields: &mut Struct, field: &str, id: i32, kind: Kind) {
     let mut base = field.replace(|letter: char| !letter.is_alphanumeric(), "_");
-    if !fields.places(field).is_empty() {
+    if !fields.columns_for(field).is_empty() {
         base = format!("{base}_{}", kind.name());
     }
     let (mut name, mut number) = (base.clone(), 1);

@@ -1,17 +1,17 @@
-//! JSON, a level at a time: values stay the text that they are written as, until a column asks for them.
+//! Lazy JSON parsing: values stay raw text until they are converted for a column.
 
 use std::borrow::Cow;
 
 pub(super) use model::json::elements;
 use model::json::{EXACT, PRESERVED_DIGITS, has_digits_of};
 
-/// Milliseconds since 1970 of the years 1 to 9999, which all readers have.
-const TIMES: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+/// Years 1 to 9999 in milliseconds since 1970: the range that all readers support.
+const VALID_MILLIS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
 
 /// The names and values of an object, in their order.
 pub(crate) type Members<'j> = Vec<(Cow<'j, str>, &'j str)>;
 
-/// Nothing where the text is no object.
+/// Returns `None` if the text is not a JSON object.
 pub(super) fn members(text: &str) -> Option<Members<'_>> {
     model::json::members(text.trim_start_matches('\u{feff}'))
 }
@@ -20,7 +20,7 @@ pub(super) fn text(value: &str) -> Option<Cow<'_, str>> {
     model::json::Text::of(value.as_bytes())?.to_str()
 }
 
-/// A whole number has to be exact, another is the nearest.
+/// Parses a number as a double. An integer must convert exactly; other numbers are rounded.
 pub(super) fn double(value: &str) -> Option<f64> {
     let is_near_enough = value.contains(['.', 'e', 'E']) || value.parse::<i64>().ok()?.unsigned_abs() <= EXACT;
     let number: f64 = value.parse().ok()?;
@@ -38,22 +38,24 @@ pub(super) fn has_nanoseconds(value: &str) -> bool {
     time.is_some_and(|time| time.subsec_nanosecond() % 1000 != 0)
 }
 
-/// Microseconds since 1970, of a text with a zone or of milliseconds.
+/// Parses a timestamp string with a time zone, or epoch milliseconds, into microseconds since 1970.
 pub(super) fn time(value: &str) -> Option<i64> {
     let Some(text) = text(value) else {
         return micros(value.parse().ok()?);
     };
     let time: jiff::Timestamp = text.parse().ok()?;
-    TIMES.contains(&time.as_millisecond()).then(|| time.as_microsecond())
+    VALID_MILLIS
+        .contains(&time.as_millisecond())
+        .then(|| time.as_microsecond())
 }
 
 pub(super) fn micros(ms: i64) -> Option<i64> {
-    TIMES.contains(&ms).then(|| ms * 1000)
+    VALID_MILLIS.contains(&ms).then(|| ms * 1000)
 }
 
-/// Whether a value has nothing but `null` in it, down to a depth.
-pub(super) fn is_hollow(value: &str, depth: usize) -> bool {
-    let within = |value: &str| is_hollow(value, depth - 1);
+/// Whether a value consists only of `null`s and empty containers, up to `depth` levels.
+pub(super) fn is_all_null(value: &str, depth: usize) -> bool {
+    let within = |value: &str| is_all_null(value, depth - 1);
     match value.as_bytes().first() {
         Some(b'{') if depth > 0 => members(value).is_some_and(|all| all.iter().all(|(_, value)| within(value))),
         Some(b'[') if depth > 0 => elements(value).is_some_and(|all| all.into_iter().all(within)),

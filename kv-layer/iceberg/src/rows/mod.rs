@@ -1,7 +1,8 @@
-//! Records as a Parquet file: `schema` has the columns, `infer` adds those that values need, `shred` fills them. Pure.
+//! Converts records to a Parquet file in memory: `schema` defines the columns, `infer` adds new ones, and `shred` fills
+//! them.
 //!
-//! Invariant: a record is in the file with its key and value as they are, whatever becomes of its fields. A field that no column gives
-//! back stands in `_rest`.
+//! Invariant: every record's raw key and value are stored unchanged, however its fields are mapped. A field that no
+//! column can represent is stored in `_rest`.
 
 mod infer;
 mod json;
@@ -21,17 +22,17 @@ pub(crate) use schema::Schema;
 pub(crate) use statistics::Statistics;
 pub(crate) use write::{DataFile, write};
 
-/// A record on its way into a file.
+/// A record to be written to a data file.
 #[derive(Debug)]
 pub(crate) struct Row {
     pub(crate) partition: i32,
     pub(crate) record: Record,
-    /// Its value, or what that says by its schema. It need not be JSON.
+    /// The value, decoded with its schema if it has one. Not necessarily valid JSON.
     pub(crate) json: Option<Bytes>,
 }
 
 impl Row {
-    /// The memory that it holds.
+    /// Approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {
         let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let header = |it: &RecordHeader| size_of::<RecordHeader>() + it.key.len() + len(&it.value);
@@ -39,7 +40,7 @@ impl Row {
         size_of::<Row>() + len(&self.record.key) + len(&self.record.value).max(len(&self.json)) + headers
     }
 
-    /// The fields of its value.
+    /// The value's fields, if it is a JSON object.
     pub(crate) fn object(&self) -> Option<json::Members<'_>> {
         json::members(str::from_utf8(self.json.as_deref()?).ok()?)
     }

@@ -1,6 +1,6 @@
-//! A table's columns, and their form in its metadata.
+//! The table's schema, and its JSON form in Iceberg metadata.
 //!
-//! Which field a column is for stands in its comment, so a column can have another name than its field, and can be renamed.
+//! A column's `doc` records its source field, so the column can have a different name, and can be renamed.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::json;
 use crate::{Error, Result};
 
-/// The ids of the columns that each table has.
+/// Field ids of the built-in columns.
 pub(super) const PARTITION: i32 = 1;
 pub(super) const OFFSET: i32 = 2;
 pub(super) const TIMESTAMP: i32 = 3;
@@ -20,12 +20,12 @@ pub(super) const REST: i32 = 7;
 const HEADER: i32 = 8;
 pub(super) const HEADER_KEY: i32 = 9;
 pub(super) const HEADER_VALUE: i32 = 10;
-/// The ids of a table that is appended to, at most.
-const MAX_IDS: i32 = 100_000;
+/// Tables with a higher field id are rejected.
+const MAX_FIELD_ID: i32 = 100_000;
 
-/// How a comment begins. The field's name follows, as JSON.
-const OF_FIELD: &str = "The field ";
-const OF_JSON: &str = "As JSON, the field ";
+/// Prefixes of a column's `doc`. The source field's name follows as a JSON string.
+const FIELD_DOC_PREFIX: &str = "The field ";
+const JSON_DOC_PREFIX: &str = "As JSON, the field ";
 
 /// The columns of a table.
 #[derive(Debug, Clone)]
@@ -43,15 +43,15 @@ pub(super) enum Kind {
     Long,
     Double,
     Text,
-    /// Any value, as its text.
+    /// Any JSON value, stored as a string.
     Json,
     Binary,
     Time,
     Struct(Struct),
-    /// With the id of its elements.
+    /// The element's field id and type.
     List(i32, Box<Kind>),
-    /// One that somebody else has added, and that is left empty.
-    Foreign(Value),
+    /// An unsupported type that another program added. The column is left null.
+    Unsupported(Value),
 }
 
 #[derive(Debug, Clone)]
@@ -59,22 +59,22 @@ pub(super) struct Column {
     pub(super) id: i32,
     pub(super) name: String,
     pub(super) kind: Kind,
-    /// Its comment, and whatever else the metadata says of it.
-    more: Map<String, Value>,
+    /// The column's `doc` and any other attributes from the metadata.
+    extra: Map<String, Value>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Struct {
     pub(super) columns: Vec<Column>,
-    /// The places of each field's columns, the oldest first.
-    places: HashMap<String, Vec<usize>>,
-    /// Names in small letters: Spark and DuckDB do not tell them from capitals.
+    /// The column indexes for each source field, oldest first.
+    by_source: HashMap<String, Vec<usize>>,
+    /// Lower-cased column names, because Spark and DuckDB are case-insensitive.
     names: HashSet<String>,
 }
 
 impl Schema {
-    /// That of a new table. Its names begin with `_kafka`, for Iceberg keeps `_partition` for itself.
-    pub(crate) fn first() -> Value {
+    /// The built-in columns of a new table. Their names start with `_kafka`, because Iceberg reserves `_partition`.
+    pub(crate) fn builtin() -> Value {
         let column =
             |id: i32, name: &str, kind: Value| json!({"id": id, "name": name, "required": false, "type": kind});
         let header = [
@@ -94,16 +94,16 @@ impl Schema {
         ])
     }
 
-    /// The highest id of [`Schema::first`].
-    pub(crate) const FIRST_IDS: i32 = HEADER_VALUE;
+    /// The highest id in [`Schema::builtin`].
+    pub(crate) const LAST_BUILTIN_ID: i32 = HEADER_VALUE;
 
-    /// Of the fields of a schema in a table's metadata.
-    pub(crate) fn of(fields: &Value, last_id: i32) -> Result<Self> {
-        let root = Struct::of(fields, last_id).filter(|_| last_id <= MAX_IDS);
-        let refused = |why: &str| Error::Refused(format!("{why}\n  undo that change, or use another location"));
+    /// Parses the `fields` array of a schema in the table metadata.
+    pub(crate) fn from_json(fields: &Value, last_id: i32) -> Result<Self> {
+        let root = Struct::from_json(fields, last_id).filter(|_| last_id <= MAX_FIELD_ID);
+        let refused = |reason: &str| Error::Refused(format!("{reason}\n  undo that change, or use another location"));
         let root =
             root.ok_or_else(|| refused("a column of the table is required, or violates the Iceberg specification"))?;
-        for own in Schema::first().as_array().into_iter().flatten() {
+        for own in Schema::builtin().as_array().into_iter().flatten() {
             let is_it = |it: &Column| own["id"] == it.id && own["type"] == it.kind.to_json();
             if !root.columns.iter().any(is_it) {
                 return Err(refused(&format!(
@@ -115,49 +115,50 @@ impl Schema {
         Ok(Schema { root, last_id })
     }
 
-    /// Its fields, for the metadata.
+    /// The `fields` array for the table metadata.
     pub(crate) fn to_json(&self) -> Value {
         self.root.to_json()
     }
 
-    /// The columns with higher ids, each with its type.
+    /// Lists the name and type of each column whose id is above `id`.
     pub(crate) fn added_since(&self, id: i32) -> Vec<String> {
-        fn within(kind: &Kind, path: &str, id: i32, found: &mut Vec<String>) {
+        fn collect(kind: &Kind, path: &str, id: i32, found: &mut Vec<String>) {
             match kind {
-                Kind::List(_, element) => within(element, path, id, found),
+                Kind::List(_, element) => collect(element, path, id, found),
                 Kind::Struct(fields) => fields.columns.iter().for_each(|it| match it.id > id {
                     true => found.push(format!("{path}{} {}", it.name, it.kind.name())),
-                    false => within(&it.kind, &format!("{path}{}.", it.name), id, found),
+                    false => collect(&it.kind, &format!("{path}{}.", it.name), id, found),
                 }),
                 _ => {}
             }
         }
         let mut found = Vec::new();
-        within(&Kind::Struct(self.root.clone()), "", id, &mut found);
+        collect(&Kind::Struct(self.root.clone()), "", id, &mut found);
         found
     }
 }
 
 impl Struct {
-    fn of(fields: &Value, last_id: i32) -> Option<Self> {
+    fn from_json(fields: &Value, last_id: i32) -> Option<Self> {
         let (mut all, mut ids) = (Struct::default(), HashSet::new());
         for field in fields.as_array()? {
-            let mut more = field.as_object().filter(|_| field["required"] == false)?.clone();
-            let id = id_of(&more.remove("id")?, last_id).filter(|id| ids.insert(*id))?;
-            let name = more.remove("name")?.as_str()?.to_owned();
-            let named = |begin: &str| serde_json::from_str::<String>(field["doc"].as_str()?.strip_prefix(begin)?).ok();
-            let (kind, source) = match (Kind::of(&more.remove("type")?, last_id), named(OF_JSON)) {
+            let mut extra = field.as_object().filter(|_| field["required"] == false)?.clone();
+            let id = id_of(&extra.remove("id")?, last_id).filter(|id| ids.insert(*id))?;
+            let name = extra.remove("name")?.as_str()?.to_owned();
+            let named =
+                |prefix: &str| serde_json::from_str::<String>(field["doc"].as_str()?.strip_prefix(prefix)?).ok();
+            let (kind, source) = match (Kind::from_json(&extra.remove("type")?, last_id), named(JSON_DOC_PREFIX)) {
                 (Kind::Text, Some(source)) => (Kind::Json, source),
-                (kind, _) => (kind, named(OF_FIELD).unwrap_or_else(|| name.clone())),
+                (kind, _) => (kind, named(FIELD_DOC_PREFIX).unwrap_or_else(|| name.clone())),
             };
-            all.push(source, Column { id, name, kind, more });
+            all.push(source, Column { id, name, kind, extra });
         }
         Some(all)
     }
 
     fn to_json(&self) -> Value {
         let field = |it: &Column| {
-            let mut field = Value::Object(it.more.clone());
+            let mut field = Value::Object(it.extra.clone());
             (field["id"], field["name"], field["type"]) = (json!(it.id), json!(it.name), it.kind.to_json());
             field
         };
@@ -166,39 +167,43 @@ impl Struct {
 
     fn push(&mut self, source: String, column: Column) {
         self.names.insert(column.name.to_lowercase());
-        if column.id > Schema::FIRST_IDS {
-            self.places.entry(source).or_default().push(self.columns.len());
+        if column.id > Schema::LAST_BUILTIN_ID {
+            self.by_source.entry(source).or_default().push(self.columns.len());
         }
         self.columns.push(column);
     }
 
     /// Adds a column for a field.
     pub(super) fn add(&mut self, source: &str, id: i32, name: String, kind: Kind) {
-        let begin = if matches!(kind, Kind::Json) { OF_JSON } else { OF_FIELD };
-        let doc = format!("{begin}{}", json!(source));
-        let more = Map::from_iter([("doc".to_owned(), json!(doc)), ("required".to_owned(), json!(false))]);
-        self.push(source.to_owned(), Column { id, name, kind, more });
+        let prefix = if matches!(kind, Kind::Json) {
+            JSON_DOC_PREFIX
+        } else {
+            FIELD_DOC_PREFIX
+        };
+        let doc = format!("{prefix}{}", json!(source));
+        let extra = Map::from_iter([("doc".to_owned(), json!(doc)), ("required".to_owned(), json!(false))]);
+        self.push(source.to_owned(), Column { id, name, kind, extra });
     }
 
     pub(super) fn has_name(&self, name: &str) -> bool {
         self.names.contains(&name.to_lowercase())
     }
 
-    /// The places of a field's columns.
-    pub(super) fn places(&self, source: &str) -> &[usize] {
-        self.places.get(source).map_or(&[], Vec::as_slice)
+    /// The indexes of the columns for a source field.
+    pub(super) fn columns_for(&self, source: &str) -> &[usize] {
+        self.by_source.get(source).map_or(&[], Vec::as_slice)
     }
 
-    /// The place of the column that a field's value goes to.
-    pub(super) fn taker(&self, source: &str, value: &str) -> Option<usize> {
-        let mut places = self.places(source).iter().copied();
-        places.find(|place| self.columns[*place].kind.takes(value))
+    /// Returns the index of the field's first column that accepts `value`.
+    pub(super) fn accepting_column(&self, source: &str, value: &str) -> Option<usize> {
+        let mut indexes = self.columns_for(source).iter().copied();
+        indexes.find(|index| self.columns[*index].kind.accepts(value))
     }
 }
 
 impl Kind {
-    /// One without parts.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    /// Parses the name of a primitive type.
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         use Kind::{Binary, Boolean, Double, Int, Json, Long, Text, Time};
         let all = [Boolean, Int, Long, Double, Text, Json, Binary, Time];
         all.into_iter().find(|kind| kind.name() == name)
@@ -216,22 +221,22 @@ impl Kind {
             Kind::Time => "timestamptz",
             Kind::Struct(_) => "struct",
             Kind::List(..) => "list",
-            Kind::Foreign(_) => "another",
+            Kind::Unsupported(_) => "another",
         }
     }
 
-    fn of(kind: &Value, last_id: i32) -> Self {
+    fn from_json(kind: &Value, last_id: i32) -> Self {
         let known = || match kind["type"].as_str() {
-            Some("struct") => Struct::of(&kind["fields"], last_id).map(Kind::Struct),
+            Some("struct") => Struct::from_json(&kind["fields"], last_id).map(Kind::Struct),
             Some("list") if kind["element-required"] == false => {
-                let element = Box::new(Kind::of(&kind["element"], last_id));
+                let element = Box::new(Kind::from_json(&kind["element"], last_id));
                 Some(Kind::List(id_of(&kind["element-id"], last_id)?, element))
             }
-            _ => Kind::named(kind.as_str()?),
+            _ => Kind::from_name(kind.as_str()?),
         };
         // Parquet has no groups without columns.
         let known = known().filter(|known| known.leaves() > 0);
-        known.unwrap_or_else(|| Kind::Foreign(kind.clone()))
+        known.unwrap_or_else(|| Kind::Unsupported(kind.clone()))
     }
 
     fn to_json(&self) -> Value {
@@ -240,24 +245,24 @@ impl Kind {
             Kind::List(id, element) => {
                 json!({"type": "list", "element-id": id, "element-required": false, "element": element.to_json()})
             }
-            Kind::Foreign(kind) => kind.clone(),
+            Kind::Unsupported(kind) => kind.clone(),
             Kind::Json => json!(Kind::Text.name()),
             _ => json!(self.name()),
         }
     }
 
-    /// How many of a file's columns it has.
+    /// The number of Parquet leaf columns for this type.
     pub(super) fn leaves(&self) -> usize {
         match self {
             Kind::Struct(fields) => fields.columns.iter().map(|it| it.kind.leaves()).sum(),
             Kind::List(_, element) => element.leaves(),
-            Kind::Foreign(_) => 0,
+            Kind::Unsupported(_) => 0,
             _ => 1,
         }
     }
 
-    /// Whether a value is of this type. The fields of an object are asked about one by one.
-    pub(super) fn takes(&self, value: &str) -> bool {
+    /// Whether `value` fits this type. A struct accepts any object, because its fields are checked separately.
+    pub(super) fn accepts(&self, value: &str) -> bool {
         match self {
             Kind::Boolean => value.parse::<bool>().is_ok(),
             Kind::Int => value.parse::<i32>().is_ok(),
@@ -268,9 +273,9 @@ impl Kind {
             Kind::Time => json::time(value).is_some(),
             Kind::Struct(_) => value.starts_with('{'),
             Kind::List(_, element) => {
-                json::elements(value).is_some_and(|all| all.iter().all(|it| *it == "null" || element.takes(it)))
+                json::elements(value).is_some_and(|all| all.iter().all(|it| *it == "null" || element.accepts(it)))
             }
-            Kind::Binary | Kind::Foreign(_) => false,
+            Kind::Binary | Kind::Unsupported(_) => false,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A row is taken apart into the columns of a file.
+//! Shreds rows into Parquet columns.
 
 use super::Row;
 use super::infer::MAX_DEPTH;
@@ -6,23 +6,24 @@ use super::json::{self, Members};
 use super::schema::{self, Kind, Schema, Struct};
 use super::statistics::{Leaf, Level};
 
-/// The lists of one row take no more cells. Each element takes one in each column within it, however little it has.
+/// Limit on the cells of one row's lists. Each element uses a cell in every leaf column of the list, even if it is null
+/// there.
 const MAX_ROW_CELLS: usize = 4 << 20;
 
-/// The rows that are not written yet.
+/// Column buffers for the current row group.
 #[derive(Default)]
 pub(super) struct Shredder {
-    /// By their ids.
+    /// Indexed by field id.
     pub(super) leaves: Vec<Leaf>,
-    /// Values and blanks so far, and before the row that is being taken.
+    /// Number of values and nulls buffered in total, and before the current row.
     pub(super) cells: usize,
     cells_before: usize,
-    pub(super) misfits: u64,
-    pub(super) opaque: u64,
+    pub(super) rows_with_rest: u64,
+    pub(super) opaque_rows: u64,
 }
 
 impl Level {
-    /// Within a group that is there, or of a value that is.
+    /// Raises the definition level by `groups` non-null levels.
     fn deeper(self, groups: i16) -> Self {
         Level {
             definition: self.definition + groups,
@@ -39,7 +40,7 @@ impl Shredder {
         }
     }
 
-    pub(super) fn take(&mut self, schema: &Schema, row: &Row) {
+    pub(super) fn push(&mut self, schema: &Schema, row: &Row) {
         let (record, top) = (&row.record, Level::default());
         self.cells_before = self.cells;
         self.int(schema::PARTITION, top, Some(row.partition.into()));
@@ -52,8 +53,8 @@ impl Shredder {
             self.bytes(schema::HEADER_KEY, top.deeper(1), None);
             self.bytes(schema::HEADER_VALUE, top.deeper(1), None);
         }
-        for (place, header) in record.headers.iter().enumerate() {
-            let repetition = (place > 0).into();
+        for (index, header) in record.headers.iter().enumerate() {
+            let repetition = (index > 0).into();
             let level = Level {
                 repetition,
                 ..top.deeper(3)
@@ -63,42 +64,43 @@ impl Shredder {
             self.bytes(schema::HEADER_VALUE, level, header.value.as_deref());
         }
         let members = row.object();
-        self.opaque += u64::from(members.is_none() && record.value.is_some());
+        self.opaque_rows += u64::from(members.is_none() && record.value.is_some());
         let members = members.unwrap_or_default();
-        let misfits = self.fields(&schema.root, &members, top, 0);
-        let member = |place: &usize| format!("{}:{}", serde_json::json!(members[*place].0), members[*place].1);
-        let rest = (!misfits.is_empty()).then(|| misfits.iter().map(member).collect::<Vec<_>>().join(","));
+        let unmapped = self.fields(&schema.root, &members, top, 0);
+        let member = |index: &usize| format!("{}:{}", serde_json::json!(members[*index].0), members[*index].1);
+        let rest = (!unmapped.is_empty()).then(|| unmapped.iter().map(member).collect::<Vec<_>>().join(","));
         let rest = rest.map(|rest| format!("{{{rest}}}"));
-        self.misfits += u64::from(rest.is_some());
+        self.rows_with_rest += u64::from(rest.is_some());
         self.bytes(schema::REST, top, rest.as_deref().map(str::as_bytes));
     }
 
-    /// Gives the places of the members that are not wholly in columns. `lists`: how many it lies within.
+    /// Shreds an object, and returns the indexes of members that columns do not fully represent. `lists` is the number
+    /// of enclosing lists.
     fn fields(&mut self, fields: &Struct, members: &Members<'_>, level: Level, lists: i16) -> Vec<usize> {
-        let (mut taken, mut misfits) = (vec![None; fields.columns.len()], Vec::new());
-        for (place, (name, value)) in members.iter().enumerate() {
-            match fields.taker(name, value) {
-                // Of two with one name the last counts.
-                Some(column) => taken[column] = Some(place),
-                None if json::is_hollow(value, MAX_DEPTH) => {}
-                None => misfits.push(place),
+        let (mut taken, mut unmapped) = (vec![None; fields.columns.len()], Vec::new());
+        for (index, (name, value)) in members.iter().enumerate() {
+            match fields.accepting_column(name, value) {
+                // If a name is duplicated, the last member wins.
+                Some(column) => taken[column] = Some(index),
+                None if json::is_all_null(value, MAX_DEPTH) => {}
+                None => unmapped.push(index),
             }
         }
         let columns = fields.columns.iter().zip(taken);
-        for (column, place) in columns.filter(|(column, _)| column.id > Schema::FIRST_IDS) {
-            let value = place.map_or("null", |place| members[place].1);
+        for (column, index) in columns.filter(|(column, _)| column.id > Schema::LAST_BUILTIN_ID) {
+            let value = index.map_or("null", |index| members[index].1);
             if !self.value(column.id, &column.kind, value, level, lists) {
-                misfits.extend(place);
+                unmapped.extend(index);
             }
         }
-        misfits.sort_unstable();
-        misfits
+        unmapped.sort_unstable();
+        unmapped
     }
 
-    /// Takes a value of this type, or `null`, and says whether all of it is in columns.
+    /// Shreds a value of this type, or `null`. Returns whether the columns represent it without loss.
     fn value(&mut self, id: i32, kind: &Kind, value: &str, level: Level, lists: i16) -> bool {
         if value == "null" {
-            self.blank(id, kind, level);
+            self.push_null(id, kind, level);
             return true;
         }
         match kind {
@@ -113,7 +115,7 @@ impl Shredder {
                     self.leaf(id, level.deeper(1)).push_float(float);
                     return json::is_exact(value, float);
                 }
-                None => self.blank(id, kind, level),
+                None => self.push_null(id, kind, level),
             },
             Kind::Text => self.bytes(id, level, json::text(value).as_deref().map(str::as_bytes)),
             Kind::Json | Kind::Binary => self.bytes(id, level, Some(value.as_bytes())),
@@ -123,7 +125,7 @@ impl Shredder {
                 return members.is_some() && misfits.is_empty();
             }
             Kind::List(id, element) => return self.list(*id, element, value, level, lists + 1),
-            Kind::Foreign(_) => return false,
+            Kind::Unsupported(_) => return false,
         }
         true
     }
@@ -131,11 +133,11 @@ impl Shredder {
     fn list(&mut self, id: i32, element: &Kind, value: &str, mut level: Level, lists: i16) -> bool {
         let elements = json::elements(value).unwrap_or_default();
         if self.cells - self.cells_before + elements.len() * element.leaves() > MAX_ROW_CELLS {
-            self.blank(id, element, level);
+            self.push_null(id, element, level);
             return false;
         }
         if elements.is_empty() {
-            self.blank(id, element, level.deeper(1));
+            self.push_null(id, element, level.deeper(1));
         }
         let mut is_whole = true;
         for value in elements {
@@ -145,11 +147,14 @@ impl Shredder {
         is_whole
     }
 
-    fn blank(&mut self, id: i32, kind: &Kind, level: Level) {
+    fn push_null(&mut self, id: i32, kind: &Kind, level: Level) {
         match kind {
-            Kind::Struct(fields) => fields.columns.iter().for_each(|it| self.blank(it.id, &it.kind, level)),
-            Kind::List(id, element) => self.blank(*id, element, level),
-            Kind::Foreign(_) => {}
+            Kind::Struct(fields) => fields
+                .columns
+                .iter()
+                .for_each(|it| self.push_null(it.id, &it.kind, level)),
+            Kind::List(id, element) => self.push_null(*id, element, level),
+            Kind::Unsupported(_) => {}
             _ => _ = self.leaf(id, level),
         }
     }
@@ -166,6 +171,6 @@ impl Shredder {
 
     fn leaf(&mut self, id: i32, level: Level) -> &mut Leaf {
         self.cells += 1;
-        self.leaves[id as usize].at(level)
+        self.leaves[id as usize].push_level(level)
     }
 }

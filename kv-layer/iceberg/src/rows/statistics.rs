@@ -4,22 +4,22 @@ use files::parquet_writer::ColumnBuffer;
 
 use super::schema::Kind;
 
-/// So many bytes of a text stand in a bound.
+/// String and binary bounds are truncated to about this length.
 const BOUND_BYTES: usize = 32;
 
-/// Where a value stands: how many of the groups that lead to it are there, and at which list it goes on.
+/// A value's Parquet definition and repetition levels.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Level {
     pub(super) definition: i16,
     pub(super) repetition: i16,
 }
 
-/// What readers choose files by. Bounds are in the format's form for single values.
+/// Column statistics that readers use to prune files. Bounds use Iceberg's single-value serialization.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Statistics {
     pub(crate) id: i32,
     pub(crate) nulls: i64,
-    /// Whether it could have NaNs. It has none.
+    /// Whether the column needs a NaN count, which is always 0.
     pub(crate) is_float: bool,
     pub(crate) lower: Option<Vec<u8>>,
     pub(crate) upper: Option<Vec<u8>>,
@@ -38,7 +38,7 @@ struct Bounds {
     nulls: usize,
     ints: Option<(i64, i64)>,
     floats: Option<(f64, f64)>,
-    /// With a byte more than a bound has, which says that it is cut.
+    /// Keeps one byte more than [`BOUND_BYTES`], to detect truncation.
     bytes: Option<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -48,8 +48,8 @@ impl Leaf {
         Leaf { buffer, bounds }
     }
 
-    /// Notes that there is no value, unless one is pushed.
-    pub(super) fn at(&mut self, level: Level) -> &mut Self {
+    /// Appends an entry, which is null unless a value is pushed next.
+    pub(super) fn push_level(&mut self, level: Level) -> &mut Self {
         self.buffer.level(level.definition, level.repetition);
         self
     }
@@ -83,13 +83,13 @@ impl Leaf {
         self.buffer.take()
     }
 
-    /// Of all that was written.
+    /// Statistics over all row groups written.
     pub(super) fn statistics(&self, id: i32, kind: &Kind) -> Statistics {
         let ints = |bytes: usize| {
             let form = |int: i64| Some(int.to_le_bytes()[..bytes].to_vec());
             self.bounds.ints.map(|(low, high)| (form(low), form(high)))
         };
-        // Readers differ on whether the two zeros are equal, so a bound has room for both.
+        // Readers disagree on whether -0.0 equals 0.0, so the bounds include both.
         let float = |float: f64, zero: f64| Some(if float == 0.0 { zero } else { float }.to_le_bytes().to_vec());
         let bytes = self.bounds.bytes.as_ref();
         let bounds = match kind {
@@ -100,8 +100,8 @@ impl Leaf {
                 .bounds
                 .floats
                 .map(|(low, high)| (float(low, -0.0), float(high, 0.0))),
-            Kind::Text => bytes.map(|(low, high)| (Some(begin_of(low).into()), above_text(high))),
-            Kind::Binary => bytes.map(|(low, high)| (Some(low.clone()), above_bytes(high))),
+            Kind::Text => bytes.map(|(low, high)| (Some(valid_prefix(low).into()), text_upper_bound(high))),
+            Kind::Binary => bytes.map(|(low, high)| (Some(low.clone()), bytes_upper_bound(high))),
             _ => None,
         };
         let (lower, upper) = bounds.unwrap_or_default();
@@ -115,23 +115,23 @@ impl Leaf {
     }
 }
 
-/// The whole letters of a text that may be cut.
-fn begin_of(head: &[u8]) -> &str {
+/// Drops a trailing partial character from a truncated string.
+fn valid_prefix(head: &[u8]) -> &str {
     head.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }
 
-/// A text that none exceeds which begins so.
-fn above_text(head: &[u8]) -> Option<Vec<u8>> {
+/// Returns an upper bound for a string of which `head` is the possibly truncated prefix.
+fn text_upper_bound(head: &[u8]) -> Option<Vec<u8>> {
     if head.len() <= BOUND_BYTES {
         return Some(head.to_vec());
     }
-    let text = begin_of(head);
+    let text = valid_prefix(head);
     let mut letters = text.char_indices().rev();
     let (at, next) = letters.find_map(|(at, letter)| Some((at, char::from_u32(u32::from(letter) + 1)?)))?;
     Some(format!("{}{next}", &text[..at]).into_bytes())
 }
 
-fn above_bytes(head: &[u8]) -> Option<Vec<u8>> {
+fn bytes_upper_bound(head: &[u8]) -> Option<Vec<u8>> {
     if head.len() <= BOUND_BYTES {
         return Some(head.to_vec());
     }

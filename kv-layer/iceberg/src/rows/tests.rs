@@ -20,19 +20,23 @@ fn rows(values: &[&str]) -> Vec<Row> {
     values.iter().zip(0..).map(row).collect()
 }
 
-/// The columns that these commits add, and the last one's file. Between them the schema goes through its form in the metadata.
+/// Returns the columns that these commits add, and the last data file. The schema round-trips through JSON between
+/// commits.
 fn commit(commits: &[&[&str]]) -> (Vec<String>, DataFile) {
-    let (mut schema, mut file) = (Schema::of(&Schema::first(), Schema::FIRST_IDS).unwrap(), None);
+    let (mut schema, mut file) = (
+        Schema::from_json(&Schema::builtin(), Schema::LAST_BUILTIN_ID).unwrap(),
+        None,
+    );
     for values in commits {
         let rows = rows(values);
         schema.infer(rows.iter().filter_map(Row::object));
         file = Some(write(&schema, &rows).unwrap());
-        schema = Schema::of(&schema.to_json(), schema.last_id).unwrap();
+        schema = Schema::from_json(&schema.to_json(), schema.last_id).unwrap();
     }
-    (schema.added_since(Schema::FIRST_IDS), file.unwrap())
+    (schema.added_since(Schema::LAST_BUILTIN_ID), file.unwrap())
 }
 
-/// A column of each row, as the library shows it.
+/// Each row's value in a column, as the `parquet` crate formats it.
 fn column(file: &DataFile, name: &str) -> Vec<String> {
     let reader = SerializedFileReader::new(file.bytes.clone()).unwrap();
     let cell = |row: parquet::record::Row| row.get_column_iter().find(|(it, _)| *it == name).unwrap().1.to_string();
@@ -44,7 +48,7 @@ fn column(file: &DataFile, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_type_widens_until_it_is_committed_and_gets_a_neighbour_after() {
+fn type_change_widens_before_commit_and_adds_column_after() {
     let (whole, broken) = (r#"{"n":1,"l":[1]}"#, r#"{"n":1.5,"l":[1,2.5]}"#);
     assert_eq!(commit(&[&[whole, broken]]).0, ["n double", "l list"]);
     let (columns, file) = commit(&[&[whole], &[broken, whole, r#"{"n":"x"}"#]]);
@@ -54,11 +58,11 @@ fn a_type_widens_until_it_is_committed_and_gets_a_neighbour_after() {
     );
     assert_eq!(column(&file, "n"), ["null", "1", "null"]);
     assert_eq!(column(&file, "n_double"), ["1.5", "null", "null"]);
-    assert_eq!(file.misfits, 0);
+    assert_eq!(file.rows_with_rest, 0);
 }
 
 #[test]
-fn names_are_those_that_all_readers_tell_apart() {
+fn column_names_are_sanitized_and_unique_ignoring_case() {
     let value = r#"{"a.b":1,"a":{"b":2},"A":3,"a_b":4,"_pos":5,"_rest":6,"":7}"#;
     let (columns, file) = commit(&[&[value], &[value]]);
     assert_eq!(
@@ -76,7 +80,7 @@ fn names_are_those_that_all_readers_tell_apart() {
 }
 
 #[test]
-fn what_fits_no_column_is_in_the_rest() {
+fn values_without_matching_column_go_to_rest_column() {
     let deep = format!(r#"{{"deep":{}1{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
     let values = [
         r#"{"mixed":[1,"a"],"huge":18446744073709551616,"far":1e999,"half":"\ud800","fine":true}"#,
@@ -90,18 +94,21 @@ fn what_fits_no_column_is_in_the_rest() {
     let rest = column(&file, "_rest");
     assert_eq!(rest[0], format!("\"{}\"", values[0].replace(r#","fine":true"#, "")));
     assert_eq!((&rest[1][..], rest[2].len()), ("null", deep.len() + 2));
-    assert_eq!((file.records, file.misfits, file.opaque), (5, 2, 2));
+    assert_eq!((file.records, file.rows_with_rest, file.opaque_rows), (5, 2, 2));
 }
 
 #[test]
-fn columns_have_a_limit() {
+fn limits_number_of_columns() {
     let fields: Vec<_> = (0..1100).map(|number| format!("\"f{number}\":1")).collect();
     let (columns, file) = commit(&[&[&format!("{{{}}}", fields.join(","))]]);
-    assert_eq!((columns.len(), file.misfits, file.statistics.len()), (992, 1, 100));
+    assert_eq!(
+        (columns.len(), file.rows_with_rest, file.statistics.len()),
+        (992, 1, 100)
+    );
 }
 
 #[test]
-fn bounds_of_long_texts_hold() {
+fn truncated_bounds_enclose_long_strings() {
     for text in [
         "short".to_owned(),
         "z".repeat(33),
@@ -116,14 +123,14 @@ fn bounds_of_long_texts_hold() {
 }
 
 #[test]
-fn a_number_that_its_column_rounds_is_also_in_the_rest() {
+fn rounded_number_is_kept_exactly_in_rest_column() {
     let values = [
         r#"{"n":0.30000000000000004}"#,
         r#"{"n":99999999999999.99}"#,
         r#"{"n":0.0}"#,
     ];
     let (columns, file) = commit(&[&values]);
-    assert_eq!((columns, file.misfits), (vec!["n double".to_owned()], 1));
+    assert_eq!((columns, file.rows_with_rest), (vec!["n double".to_owned()], 1));
     assert!(column(&file, "_rest")[1].contains("99999999999999.99"));
     assert!(json::has_nanoseconds("\"2026-01-31T09:00:00.000000001Z\""));
     assert!(!json::has_nanoseconds("\"2026-01-31T09:00:00.000001Z\""));

@@ -1,4 +1,4 @@
-//! Avro files as Iceberg has them: each field of their schemas bears an id.
+//! Reads and writes Iceberg's Avro files, in whose schemas every field has an id.
 
 use apache_avro::types::Value;
 use apache_avro::{Codec, DeflateSettings, Reader, Schema, Writer};
@@ -28,7 +28,7 @@ pub(super) fn record<const N: usize>(fields: [(&str, Value); N]) -> Value {
     Value::Record(fields.into_iter().map(|(name, it)| (name.to_owned(), it)).collect())
 }
 
-/// The value of an optional field that has one.
+/// The non-null branch of an optional field.
 pub(super) fn some(value: Value) -> Value {
     Value::Union(1, Box::new(value))
 }
@@ -37,13 +37,13 @@ pub(super) fn none() -> Value {
     Value::Union(0, Box::new(Value::Null))
 }
 
-/// A file of records that are known to fit their schema.
+/// Writes an Avro container file. The records must match the schema, and are not validated.
 ///
-/// The header is written here: the library would write the schema anew, and leave out what it does not know, such as that a list is
-/// a map.
+/// The header is written manually, because `apache_avro` would reserialize the schema and drop unknown attributes, such
+/// as the `map` logical type.
 pub(super) fn write(
     schema: &serde_json::Value,
-    notes: &[(&str, String)],
+    metadata: &[(&str, String)],
     records: impl Iterator<Item = Result<Value>>,
 ) -> Result<Vec<u8>> {
     let own = [
@@ -51,8 +51,12 @@ pub(super) fn write(
         ("avro.codec", "deflate".to_owned()),
     ];
     let (mut header, marker) = (MAGIC.to_vec(), Uuid::new_v4().into_bytes());
-    push_count(own.len() + notes.len(), &mut header);
-    for text in own.iter().chain(notes).flat_map(|(key, value)| [*key, value.as_str()]) {
+    push_count(own.len() + metadata.len(), &mut header);
+    for text in own
+        .iter()
+        .chain(metadata)
+        .flat_map(|(key, value)| [*key, value.as_str()])
+    {
         push_count(text.len(), &mut header);
         header.extend(text.as_bytes());
     }
@@ -67,13 +71,13 @@ pub(super) fn write(
     Ok(writer.into_inner()?)
 }
 
-/// The records of a file, one by one.
+/// Iterates over the records of an Avro container file.
 pub(super) fn read<'f>(name: &'f str, file: &'f [u8]) -> Result<impl Iterator<Item = Result<Fields>> + 'f> {
-    let reader = Reader::new(file).map_err(|problem| Error::damaged(name, problem))?;
+    let reader = Reader::new(file).map_err(|problem| Error::corrupt(name, problem))?;
     Ok(reader.map(move |record| match record {
         Ok(Value::Record(fields)) => Ok(fields),
-        Ok(_) => Err(Error::damaged(name, "it contains values that are not Avro records")),
-        Err(problem) => Err(Error::damaged(name, problem)),
+        Ok(_) => Err(Error::corrupt(name, "it contains values that are not Avro records")),
+        Err(problem) => Err(Error::corrupt(name, problem)),
     }))
 }
 

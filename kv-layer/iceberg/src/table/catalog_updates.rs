@@ -7,25 +7,26 @@ use super::names::Attempt;
 use super::{Table, columns};
 use crate::{Error, Result};
 
-/// The catalog's users are to delete no files, which the table may need; and the catalog is to delete its own old copies.
+/// Properties that stop the catalog's clients from deleting files the table may need, and make the catalog delete its
+/// own old metadata.
 const PROPERTIES: [(&str, &str); 2] = [
     (GC_ENABLED, "false"),
     ("write.metadata.delete-after-commit.enabled", "true"),
 ];
 
 impl Table {
-    /// Nothing where the copy has this version, or a later one.
-    pub(crate) fn changes_of(&self, copy: Value) -> Result<Option<Value>> {
+    /// Builds the update request for the catalog's `copy`. Returns `None` if it has this version or a later one.
+    pub(crate) fn catalog_update(&self, copy: Value) -> Result<Option<Value>> {
         let ours = &self.metadata;
         let id = &ours.more.get("table-uuid").cloned().unwrap_or_default();
         if copy["table-uuid"] != *id {
             bail!("the catalog has a different table with that name\n  choose another --name");
         }
-        let unread = |problem| Error::Catalog(format!("cannot parse its table metadata: {problem}"));
-        let theirs: Metadata = serde_json::from_value(copy).map_err(unread)?;
+        let parse_error = |problem| Error::Catalog(format!("cannot parse its table metadata: {problem}"));
+        let theirs: Metadata = serde_json::from_value(copy).map_err(parse_error)?;
         let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
-        let is_foreign = |it: &Snapshot| !is_known(it) && Attempt::of(&it.manifest_list).is_none();
-        // Also one that is not current, in a branch or rolled back, has taken a sequence number that ours need.
+        let is_foreign = |it: &Snapshot| !is_known(it) && Attempt::from_path(&it.manifest_list).is_none();
+        // Even a foreign snapshot that is on a branch or was rolled back has used a sequence number that ours need.
         let mut latest = theirs
             .snapshots
             .iter()
@@ -40,7 +41,7 @@ impl Table {
             return Ok(None);
         }
         if let Some((name, _)) = theirs
-            .named()
+            .ref_snapshots()
             .find(|(name, id)| *name != MAIN && ours.snapshot(*id).is_none())
         {
             bail!(
@@ -54,7 +55,7 @@ impl Table {
             .iter()
             .filter(|it| it.sequence_number > theirs.last_sequence_number)
         {
-            // The catalog gives ids of its own to schemas.
+            // The catalog assigns its own schema ids.
             let snapshot = Snapshot {
                 schema_id: None,
                 ..snapshot.clone()
@@ -65,7 +66,7 @@ impl Table {
         if from != to {
             updates.push(json!({"action": "set-snapshot-ref", "ref-name": MAIN, "type": "branch", "snapshot-id": to}));
         }
-        // Some catalogs take only one at a time.
+        // Some catalogs remove only one snapshot per update.
         let expired = theirs.snapshots.iter().filter(|it| !is_known(it));
         updates.extend(expired.map(|it| json!({"action": "remove-snapshots", "snapshot-ids": [it.snapshot_id]})));
         for (name, value) in PROPERTIES

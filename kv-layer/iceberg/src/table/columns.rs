@@ -1,4 +1,4 @@
-//! Compares the schema in a catalog with the table's own. Pure.
+//! Compares the catalog's schema with the table's own. No I/O.
 //!
 //! Invariant: a catalog gets a snapshot only if each of its field ids means the same column as in the table. Readers find values by id,
 //! so a column that was added through the catalog would otherwise show the values of the table's next column.
@@ -57,7 +57,7 @@ fn is_earlier_version(ours: &Metadata, found: &[Field<'_>], last_id: i32) -> boo
         fields.retain(|field| field.id <= last_id.into());
         fields
     };
-    // A dropped id never returns, so an id that only the catalog lacks was dropped there.
+    // Field ids are never reused, so an id that only the catalog lacks was dropped there.
     let ids: HashSet<_> = found.iter().map(|field| field.id).collect();
     let has_all = earlier(ours.current_schema())
         .iter()

@@ -1,6 +1,6 @@
-//! A manifest: files of rows, each with its statistics. Pure.
+//! Encodes a manifest: a list of data files with their statistics. No I/O.
 //!
-//! Each entry names its snapshot and its sequence number itself, so it can be moved to another manifest as it is.
+//! Each entry has an explicit snapshot id and sequence number, so it can be copied to another manifest.
 
 use apache_avro::types::Value;
 use bytes::Bytes;
@@ -12,11 +12,11 @@ use super::metadata::{Metadata, Snapshot};
 use crate::rows::{DataFile, Statistics};
 use crate::{Error, Result};
 
-/// What an entry says of its file.
+/// Values of a manifest entry's `status`.
 const EXISTING: i32 = 0;
 const ADDED: i32 = 1;
 
-/// The manifest at `path` of a new file at `file_path`, and of the files of these earlier manifests.
+/// Encodes the manifest for `path`, with the new data file and all entries of the `merged` manifests.
 pub(super) fn write(
     table: &Metadata,
     snapshot: &Snapshot,
@@ -24,8 +24,8 @@ pub(super) fn write(
     (file_path, file): (String, &DataFile),
     merged: &[(ManifestFile, Bytes)],
 ) -> Result<(ManifestFile, Vec<u8>)> {
-    let spec = table.plain_spec()?;
-    let notes = [
+    let spec = table.unpartitioned_spec()?;
+    let metadata = [
         ("format-version", "2".to_owned()),
         ("content", "data".to_owned()),
         ("schema", table.current_schema().to_string()),
@@ -36,13 +36,13 @@ pub(super) fn write(
     let earlier = merged.iter().map(|(listed, file)| avro::read(&listed.path, file));
     let mut count = 0;
     let earlier = earlier.collect::<Result<Vec<_>>>()?.into_iter().flatten();
-    let earlier = earlier.map(|entry| entry.map(existing)).inspect(|_| count += 1);
-    let entries = std::iter::once(Ok(added(snapshot, file_path, file))).chain(earlier);
-    let bytes = avro::write(&schema(), &notes, entries)?;
+    let earlier = earlier.map(|entry| entry.map(mark_existing)).inspect(|_| count += 1);
+    let entries = std::iter::once(Ok(added_entry(snapshot, file_path, file))).chain(earlier);
+    let bytes = avro::write(&schema(), &metadata, entries)?;
     let lists = || merged.iter().map(|(listed, _)| listed);
-    // A file that is cut behind a block reads as a shorter one.
+    // An Avro file that is truncated at a block boundary still parses, so verify the count.
     if i64::from(count) != lists().map(|it| i64::from(it.live_files())).sum::<i64>() {
-        return Err(Error::damaged(
+        return Err(Error::corrupt(
             "a manifest",
             "its entries do not match the manifest list",
         ));
@@ -67,7 +67,7 @@ pub(super) fn write(
     Ok((listed, bytes))
 }
 
-fn added(snapshot: &Snapshot, path: String, file: &DataFile) -> Value {
+fn added_entry(snapshot: &Snapshot, path: String, file: &DataFile) -> Value {
     let map = |value: &dyn Fn(&Statistics) -> Option<Value>| {
         let entry = |it: &Statistics| Some(record([("key", Value::Int(it.id)), ("value", value(it)?)]));
         some(Value::Array(file.statistics.iter().filter_map(entry).collect()))
@@ -95,7 +95,7 @@ fn added(snapshot: &Snapshot, path: String, file: &DataFile) -> Value {
     ])
 }
 
-fn existing(mut entry: Fields) -> Value {
+fn mark_existing(mut entry: Fields) -> Value {
     for (_, status) in entry.iter_mut().filter(|(name, _)| name == "status") {
         *status = Value::Int(EXISTING);
     }

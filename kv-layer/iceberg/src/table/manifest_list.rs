@@ -8,9 +8,9 @@ use super::metadata::Snapshot;
 use super::names::Attempt;
 use crate::{Error, Result};
 
-/// So many manifests of one size become one, so many times: the largest have a thousand files.
-const MERGED: usize = 10;
-const SIZES: u32 = 3;
+/// Tiered merging: 10 manifests of one tier merge into one of the next, so the largest have 1,000 files.
+const MERGE_FACTOR: usize = 10;
+const TIERS: u32 = 3;
 
 /// An entry of a manifest list.
 #[derive(Debug, Clone)]
@@ -23,20 +23,20 @@ pub(super) struct ManifestFile {
     pub(super) sequence: i64,
     pub(super) min_sequence: i64,
     pub(super) snapshot: i64,
-    /// Those that it added, that were there before, and that it deleted.
+    /// Counts of added, existing and deleted files.
     pub(super) files: [i32; 3],
     pub(super) rows: [i64; 3],
-    /// The bounds of its partitions.
+    /// Partition field summaries.
     pub(super) partitions: Value,
 }
 
 impl ManifestFile {
-    /// Its files that count.
+    /// Number of added and existing files.
     pub(super) fn live_files(&self) -> i32 {
         self.files[0].saturating_add(self.files[1])
     }
 
-    fn of(fields: &Fields) -> Option<Self> {
+    fn from_avro(fields: &Fields) -> Option<Self> {
         let field = |name: &str| fields.iter().find(|(it, _)| it == name).map(|(_, value)| value);
         let long = |name: &str| match field(name)? {
             Value::Long(long) => Some(*long),
@@ -44,7 +44,7 @@ impl ManifestFile {
             _ => None,
         };
         let int = |name: &str| i32::try_from(long(name)?).ok();
-        // The second is how Iceberg's own library called it once.
+        // Older versions of Iceberg's library used the second name.
         let files = |how: &str| int(&format!("{how}_files_count")).or_else(|| int(&format!("{how}_data_files_count")));
         let rows = |how: &str| long(&format!("{how}_rows_count"));
         let Value::String(path) = field("manifest_path")? else {
@@ -85,14 +85,15 @@ impl ManifestFile {
 }
 
 pub(super) fn read(name: &str, file: &[u8]) -> Result<Vec<ManifestFile>> {
-    let listed =
-        |fields: Result<Fields>| ManifestFile::of(&fields?).ok_or_else(|| Error::damaged(name, "a field is missing"));
+    let listed = |fields: Result<Fields>| {
+        ManifestFile::from_avro(&fields?).ok_or_else(|| Error::corrupt(name, "a field is missing"))
+    };
     avro::read(name, file)?.map(listed).collect()
 }
 
 pub(super) fn write(snapshot: &Snapshot, manifests: &[ManifestFile]) -> Result<Vec<u8>> {
     let parent = snapshot.parent_snapshot_id;
-    let notes = [
+    let metadata = [
         ("format-version", "2".to_owned()),
         ("snapshot-id", snapshot.snapshot_id.to_string()),
         ("parent-snapshot-id", json!(parent).to_string()),
@@ -100,19 +101,19 @@ pub(super) fn write(snapshot: &Snapshot, manifests: &[ManifestFile]) -> Result<V
     ];
     let schema = schema();
     let parsed = apache_avro::Schema::parse_str(&schema.to_string())?;
-    // The bounds of others' partitions may be in another order, or lack a field.
+    // Resolve against our schema, because other writers' partition summaries may order fields differently or omit one.
     let records = manifests.iter().map(|it| Ok(it.to_avro().resolve(&parsed)?));
-    avro::write(&schema, &notes, records)
+    avro::write(&schema, &metadata, records)
 }
 
-/// Takes out the manifests whose files go into the one of a new file, as digits are carried in counting. So a file's entry is written
-/// four times at most. Those of other programs stay as they are.
+/// Removes and returns the manifests to merge into the next one. A full tier carries into the next, so a file's entry
+/// is written at most four times. Manifests of other programs are never merged.
 pub(super) fn take_merged(manifests: &mut Vec<ManifestFile>) -> Vec<ManifestFile> {
     let mut merged = Vec::new();
-    for size in 0..SIZES {
-        let digits = |it: &ManifestFile| it.live_files().checked_ilog(MERGED as i32);
-        let is_peer = |it: &ManifestFile| Attempt::of(&it.path).is_some() && digits(it) == Some(size);
-        if manifests.iter().filter(|it| is_peer(it)).count() + 1 < MERGED {
+    for tier in 0..TIERS {
+        let tier_of = |it: &ManifestFile| it.live_files().checked_ilog(MERGE_FACTOR as i32);
+        let is_peer = |it: &ManifestFile| Attempt::from_path(&it.path).is_some() && tier_of(it) == Some(tier);
+        if manifests.iter().filter(|it| is_peer(it)).count() + 1 < MERGE_FACTOR {
             break;
         }
         merged.extend(manifests.extract_if(.., |it| is_peer(it)));

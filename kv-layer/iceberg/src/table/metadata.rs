@@ -1,6 +1,6 @@
-//! A version of a table, as its file has it, and the next one. Pure.
+//! The contents of `vN.metadata.json`, and the changes that produce the next version. No I/O.
 //!
-//! Invariant: what other programs have put there stays, unless it belongs to a snapshot that expires.
+//! Invariant: metadata added by other programs is preserved, unless it belongs to an expired snapshot.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,8 +15,8 @@ use crate::{Error, Result};
 pub(super) const MAIN: &str = "main";
 /// The property that says whether a table's files may be deleted.
 pub(super) const GC_ENABLED: &str = "gc.enabled";
-/// Lists whose entries are about one snapshot each.
-const OF_SNAPSHOTS: [&str; 2] = ["statistics", "partition-statistics"];
+/// Metadata lists whose entries each belong to one snapshot.
+const PER_SNAPSHOT_LISTS: [&str; 2] = ["statistics", "partition-statistics"];
 
 #[derive(Debug, Clone, Serialize, Deserialize, Default)]
 #[serde(rename_all = "kebab-case")]
@@ -62,7 +62,7 @@ pub(super) struct Snapshot {
 }
 
 impl Metadata {
-    /// What comes before the first version.
+    /// Metadata for a table that has no version yet.
     pub(super) fn new(location: String) -> Self {
         let more = [
             ("table-uuid", json!(Uuid::new_v4().to_string())),
@@ -74,8 +74,8 @@ impl Metadata {
         Metadata {
             format_version: 2,
             location,
-            last_column_id: Schema::FIRST_IDS,
-            schemas: vec![json!({"type": "struct", "schema-id": 0, "fields": Schema::first()})],
+            last_column_id: Schema::LAST_BUILTIN_ID,
+            schemas: vec![json!({"type": "struct", "schema-id": 0, "fields": Schema::builtin()})],
             partition_specs: vec![json!({"spec-id": 0, "fields": []})],
             more: more.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
             ..Metadata::default()
@@ -90,40 +90,42 @@ impl Metadata {
         self.snapshots.iter().rfind(|it| it.snapshot_id == id)
     }
 
-    /// What the newest of our snapshots says that the current one comes from: so a table that was rolled back is filled again. Where
-    /// others have expired all of ours, what the properties say.
+    /// Returns the checkpoint of the current snapshot or its nearest ancestor that has one, so a rolled-back table is
+    /// refilled. Falls back to the table properties if other programs have expired all our snapshots.
     pub(super) fn checkpoint(&self) -> Result<Option<Checkpoint>> {
-        let line = std::iter::successors(self.current(), |it| self.snapshot(it.parent_snapshot_id?));
-        let summaries = line.take(self.snapshots.len()).map(|it| &it.summary);
-        let mut notes = summaries.chain([&self.properties]);
-        notes.find_map(|notes| Checkpoint::of(notes).transpose()).transpose()
+        let ancestry = std::iter::successors(self.current(), |it| self.snapshot(it.parent_snapshot_id?));
+        let summaries = ancestry.take(self.snapshots.len()).map(|it| &it.summary);
+        let mut props = summaries.chain([&self.properties]);
+        props
+            .find_map(|props| Checkpoint::from_properties(props).transpose())
+            .transpose()
     }
 
-    /// Writes the offsets into the snapshots that others have made since our last. The table can be rolled back to one of those when
-    /// ours have expired, and the properties say too much then.
-    pub(super) fn note_offsets(&mut self) -> Result<()> {
+    /// Copies the checkpoint into snapshots that other programs made after our last one. If the table is rolled back to
+    /// one of them after ours have expired, the offsets in the properties would be too high.
+    pub(super) fn backfill_checkpoint(&mut self) -> Result<()> {
         let Some(checkpoint) = self.checkpoint()? else {
             return Ok(());
         };
         let mut id = self.current_snapshot_id;
         while let Some(snapshot) = self.snapshots.iter_mut().rfind(|it| Some(it.snapshot_id) == id)
-            && Checkpoint::of(&snapshot.summary)?.is_none()
+            && Checkpoint::from_properties(&snapshot.summary)?.is_none()
         {
-            snapshot.summary.extend(checkpoint.notes());
+            snapshot.summary.extend(checkpoint.to_properties());
             id = snapshot.parent_snapshot_id;
         }
         Ok(())
     }
 
-    /// Not where its owner has said that something else needs them.
-    pub(super) fn lets_files_go(&self) -> bool {
+    /// False if the table's owner has disabled `gc.enabled`, because something else needs the files.
+    pub(super) fn is_gc_enabled(&self) -> bool {
         self.properties
             .get(GC_ENABLED)
             .is_none_or(|it| it.eq_ignore_ascii_case("true"))
     }
 
     /// The tags and the branches, each with its snapshot.
-    pub(super) fn named(&self) -> impl Iterator<Item = (&str, i64)> {
+    pub(super) fn ref_snapshots(&self) -> impl Iterator<Item = (&str, i64)> {
         let refs = self.refs.iter();
         refs.filter_map(|(name, it)| Some((name.as_str(), it.get("snapshot-id")?.as_i64()?)))
     }
@@ -136,11 +138,11 @@ impl Metadata {
     }
 
     pub(super) fn schema(&self) -> Result<Schema> {
-        Schema::of(&self.current_schema()["fields"], self.last_column_id)
+        Schema::from_json(&self.current_schema()["fields"], self.last_column_id)
     }
 
-    /// The id of the way of partitioning that has no partitions.
-    pub(super) fn plain_spec(&self) -> Result<i32> {
+    /// The id of the partition spec that has no fields.
+    pub(super) fn unpartitioned_spec(&self) -> Result<i32> {
         let plain = self.partition_specs.iter().find(|it| it["fields"] == json!([]));
         let id = plain.and_then(|it| i32::try_from(it["spec-id"].as_i64()?).ok());
         id.ok_or_else(|| {
@@ -153,7 +155,7 @@ impl Metadata {
         highest.unwrap_or(0).saturating_add(1)
     }
 
-    /// Makes this the current schema, which has all columns of the one before.
+    /// Makes `schema` current. It must include all columns of the previous schema.
     pub(super) fn evolve(&mut self, schema: &Schema) {
         if schema.last_id == self.last_column_id {
             return;
@@ -168,7 +170,7 @@ impl Metadata {
     /// Makes this the current snapshot.
     pub(super) fn add(&mut self, snapshot: Snapshot, checkpoint: &Checkpoint) {
         let id = snapshot.snapshot_id;
-        self.properties.extend(checkpoint.notes());
+        self.properties.extend(checkpoint.to_properties());
         let main = self.refs.entry(MAIN.to_owned()).or_default();
         main.extend([
             ("snapshot-id".to_owned(), json!(id)),
@@ -181,19 +183,21 @@ impl Metadata {
         self.snapshots.push(snapshot);
     }
 
-    /// Forgets all snapshots but the newest, and those that a tag or a branch names; and what only these needed.
+    /// Expires all snapshots except the newest `keep` and those that a tag or branch references. Drops metadata that
+    /// only the expired snapshots needed.
     pub(super) fn expire(&mut self, keep: usize) {
         let id_of = |entry: &Value| entry["snapshot-id"].as_i64();
         self.snapshots.sort_by_key(|it| it.sequence_number);
         let newest = self.snapshots.iter().rev().take(keep).map(|it| it.snapshot_id);
-        let named = self.named().map(|(_, id)| id);
+        let named = self.ref_snapshots().map(|(_, id)| id);
         let kept: HashSet<i64> = newest.chain(named).collect();
         let is_kept = |entry: &Value| id_of(entry).is_some_and(|id| kept.contains(&id));
         self.snapshots.retain(|it| kept.contains(&it.snapshot_id));
-        // With a hole in it the log would say that a snapshot was current for longer than it was.
+        // Trim the log through the last expired entry, because a gap would make a snapshot appear current for longer
+        // than it was.
         let known = self.snapshot_log.iter().rposition(|it| !is_kept(it));
         self.snapshot_log.drain(..known.map_or(0, |last| last + 1));
-        for name in OF_SNAPSHOTS {
+        for name in PER_SNAPSHOT_LISTS {
             if let Some(Value::Array(entries)) = self.more.get_mut(name) {
                 entries.retain(is_kept);
             }
@@ -204,14 +208,14 @@ impl Metadata {
     }
 }
 
-/// What a snapshot says of itself that adds a file of so many records and bytes, or none.
+/// Builds a snapshot's summary. `added` has the record count and size of the new data file, if any.
 pub(super) fn summary(
     parent: Option<&Snapshot>,
     added: Option<(u64, u64)>,
     checkpoint: &Checkpoint,
 ) -> BTreeMap<String, String> {
     let (records, bytes) = added.unwrap_or_default();
-    let mut summary = BTreeMap::from(checkpoint.notes());
+    let mut summary = BTreeMap::from(checkpoint.to_properties());
     summary.insert("operation".to_owned(), "append".to_owned());
     for (name, count) in [
         ("data-files", u64::from(added.is_some())),

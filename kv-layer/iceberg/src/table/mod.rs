@@ -1,7 +1,8 @@
-//! A table in a folder or an object store, laid out as Hadoop's catalog has it.
+//! An Iceberg table in a directory or object store, in the layout of the Hadoop catalog.
 //!
-//! Each put is durable when it returns, so a commit is in this order: the rows, the manifest, the list; then `vN.metadata.json`, which
-//! is made only if it is not there, and decides; then the hint. Only after that is anything deleted.
+//! Each put is durable when it returns. A commit writes, in order: the data file, the manifest, the manifest list,
+//! `vN.metadata.json`, and the version hint. The put-if-absent of `vN.metadata.json` is the commit point. Files are
+//! deleted only after the hint is written.
 
 mod avro;
 mod catalog_updates;
@@ -31,56 +32,56 @@ use manifest_list::ManifestFile;
 use metadata::{Metadata, Snapshot};
 use names::{Attempt, DATA, HINT, HINT_CHECKSUM, METADATA};
 
-/// The most bytes of a file of metadata that is read.
+/// Maximum size of a metadata file that is read.
 const MAX_FILE_BYTES: u64 = 1 << 30;
-/// So often the newest version is looked for, where others go on and on.
-const MAX_LOOKS: usize = 20;
+/// Maximum attempts to find the latest version while other writers keep committing.
+const MAX_ATTEMPTS: usize = 20;
 
 /// A version of a table.
 #[derive(Debug)]
 pub(crate) struct Table {
-    place: Location,
+    root: Location,
     keep: NonZeroUsize,
-    /// 0 where there is no table yet.
+    /// 0 if the table does not exist yet.
     version: u64,
     metadata: Metadata,
 }
 
-/// What makes the next version.
+/// The inputs for the next table version.
 pub(crate) struct Commit<'c> {
     pub(crate) schema: &'c Schema,
-    /// Without records it is left out.
+    /// Not added to the table if it has no records.
     pub(crate) file: &'c DataFile,
     pub(crate) checkpoint: &'c Checkpoint,
     pub(crate) now_ms: i64,
 }
 
 impl Table {
-    /// The newest version. Nothing is written.
-    pub(crate) async fn open(place: Location, keep: NonZeroUsize) -> Result<Self> {
-        let location = match &place.local {
+    /// Loads the latest version. Writes nothing.
+    pub(crate) async fn open(root: Location, keep: NonZeroUsize) -> Result<Self> {
+        let location = match &root.local {
             Some(path) => format!("file://{}", path.display()),
-            None => place.to_string().trim_end_matches('/').to_owned(),
+            None => root.to_string().trim_end_matches('/').to_owned(),
         };
         let table = Table {
             metadata: Metadata::new(location),
             version: 0,
-            place,
+            root,
             keep,
         };
-        for _ in 0..MAX_LOOKS {
-            let Some(version) = table.newest().await? else {
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(version) = table.latest_version().await? else {
                 return Ok(table);
             };
-            let name = names::of_version(version);
+            let name = names::metadata_file(version);
             let file = match table.get(&name).await {
                 Err(Error::Store(object_store::Error::NotFound { .. })) => continue,
                 file => file?,
             };
-            let metadata = serde_json::from_slice(&file).map_err(|problem| Error::damaged(&name, problem))?;
+            let metadata = serde_json::from_slice(&file).map_err(|problem| Error::corrupt(&name, problem))?;
             table.check(&metadata)?;
-            // A writer that is far behind can make a version again that was deleted, but never the newest.
-            if table.newest().await? == Some(version) {
+            // Recheck, because a stale writer can recreate a deleted version, but never the latest one.
+            if table.latest_version().await? == Some(version) {
                 return Ok(Table {
                     version,
                     metadata,
@@ -88,16 +89,16 @@ impl Table {
                 });
             }
         }
-        Err(Error::Contended(MAX_LOOKS))
+        Err(Error::Contended(MAX_ATTEMPTS))
     }
 
     fn check(&self, found: &Metadata) -> Result<()> {
-        let why = if found.format_version != 2 {
+        let reason = if found.format_version != 2 {
             format!(
                 "has format version {}, but only version 2 is supported",
                 found.format_version
             )
-        } else if !names::is_same_place(&found.location, &self.metadata.location) {
+        } else if !names::is_same_location(&found.location, &self.metadata.location) {
             format!(
                 "was created as {}, and its metadata refers to files there",
                 found.location
@@ -107,23 +108,23 @@ impl Table {
         } else {
             return Ok(());
         };
-        Err(self.refused(&why))
+        Err(self.incompatible(&reason))
     }
 
-    fn refused(&self, why: &str) -> Error {
-        Error::Refused(format!("the table in {} {why}\n  use another location", self.place))
+    fn incompatible(&self, reason: &str) -> Error {
+        Error::Refused(format!("the table in {} {reason}\n  use another location", self.root))
     }
 
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
-    /// That of this version's file, which catalogs ask for.
-    pub(crate) fn address(&self) -> String {
-        self.address_of(METADATA, &names::of_version(self.version))
+    /// The location of this version's metadata file, as catalogs need it.
+    pub(crate) fn metadata_location(&self) -> String {
+        self.address_of(METADATA, &names::metadata_file(self.version))
     }
 
-    /// Nothing where there is no table yet.
+    /// Returns `None` if the table does not exist yet.
     pub(crate) fn checkpoint(&self) -> Result<Option<Checkpoint>> {
         self.metadata.checkpoint()
     }
@@ -132,47 +133,47 @@ impl Table {
         self.metadata.schema()
     }
 
-    /// Says whether the table's newest version is this commit, and is that version then. If not it is to be opened anew: the commit
-    /// may be in it or not, and its offsets tell.
+    /// Returns true if the commit is now the latest version, to which `self` advances. Otherwise the caller must reopen
+    /// the table: the commit may or may not have succeeded, and the checkpoint shows which.
     pub(crate) async fn commit(&mut self, commit: &Commit<'_>) -> Result<bool> {
         let attempt = Attempt {
             version: self.version + 1,
             id: Uuid::new_v4(),
         };
         let next = match self.prepare(attempt, commit).await {
-            // Who was faster has swept what this rests on.
+            // A faster writer has already cleaned up files of the base version.
             Err(Error::Store(object_store::Error::NotFound { .. })) if self.is_behind().await? => return Ok(false),
             next => next?,
         };
         let (path, file) = (
-            self.path(METADATA, &names::of_version(attempt.version)),
+            self.path(METADATA, &names::metadata_file(attempt.version)),
             json!(next).to_string(),
         );
         match self
-            .place
+            .root
             .store
             .put_opts(&path, file.into(), PutMode::Create.into())
             .await
         {
             Err(object_store::Error::AlreadyExists { .. }) => return Ok(false),
-            made => made?,
+            result => result?,
         };
         (self.version, self.metadata) = (attempt.version, next);
-        // That version may have been there and been deleted, while this writer stood still.
+        // While this writer was paused, another may have created this version and deleted it again.
         Ok(!self.is_behind().await?)
     }
 
-    /// Writes all that the next version leads to, and gives that.
+    /// Writes all files that the next version references, and returns its metadata.
     async fn prepare(&self, attempt: Attempt, commit: &Commit<'_>) -> Result<Metadata> {
         let (file, parent, mut next) = (commit.file, self.metadata.current(), self.metadata.clone());
-        let (list, added) = (attempt.file(names::LIST), (file.records, file.bytes.len() as u64));
-        next.note_offsets()?;
+        let (list, added) = (attempt.file(names::LIST_EXT), (file.records, file.bytes.len() as u64));
+        next.backfill_checkpoint()?;
         next.evolve(commit.schema);
         let snapshot = Snapshot {
             snapshot_id: attempt.snapshot_id(),
             parent_snapshot_id: parent.map(|it| it.snapshot_id),
             sequence_number: next.last_sequence_number.saturating_add(1),
-            // Readers refuse a history that goes back, and clocks differ.
+            // Keep timestamps increasing despite clock skew, because readers reject a history that goes backwards.
             timestamp_ms: commit.now_ms.max(next.last_updated_ms.saturating_add(1)),
             manifest_list: self.address_of(METADATA, &list),
             summary: metadata::summary(parent, (file.records > 0).then_some(added), commit.checkpoint),
@@ -190,7 +191,7 @@ impl Table {
                 let file = self.get(&listed.path).await?;
                 merged.push((listed, file));
             }
-            let (rows, name) = (attempt.file(names::ROWS), attempt.file(names::MANIFEST));
+            let (rows, name) = (attempt.file(names::DATA_EXT), attempt.file(names::MANIFEST_EXT));
             let (path, rows_path) = (self.address_of(METADATA, &name), self.address_of(DATA, &rows));
             let (listed, manifest) = manifest::write(&next, &snapshot, path, (rows_path, file), &merged)?;
             self.put(DATA, &rows, file.bytes.clone()).await?;
@@ -200,7 +201,7 @@ impl Table {
         self.put(METADATA, &list, manifest_list::write(&snapshot, &manifests)?.into())
             .await?;
         if self.version > 0 {
-            let before = json!({"metadata-file": self.address(), "timestamp-ms": next.last_updated_ms});
+            let before = json!({"metadata-file": self.metadata_location(), "timestamp-ms": next.last_updated_ms});
             next.metadata_log.push(before);
         }
         next.add(snapshot, commit.checkpoint);
@@ -208,19 +209,20 @@ impl Table {
         Ok(next)
     }
 
-    /// Sees to it that the hint names the newest version. A writer that was killed has left it behind, and a slow one can set it back.
-    pub(crate) async fn announce(&self) -> Result<()> {
+    /// Points the version hint at the latest version. A killed writer can leave it stale, and a slow writer can move it
+    /// back.
+    pub(crate) async fn update_hint(&self) -> Result<()> {
         let mut version = self.version;
-        for _ in 0..MAX_LOOKS {
+        for _ in 0..MAX_ATTEMPTS {
             let hint = Bytes::from(version.to_string());
             if version == 0 || self.get(HINT).await.is_ok_and(|it| it == hint) {
                 break;
             }
-            if self.place.local.is_some() {
+            if self.root.local.is_some() {
                 self.delete(METADATA, HINT_CHECKSUM).await?;
             }
             self.put(METADATA, HINT, hint).await?;
-            match self.newest().await? {
+            match self.latest_version().await? {
                 Some(newest) if newest > version => version = newest,
                 _ => break,
             }
@@ -229,18 +231,18 @@ impl Table {
     }
 
     async fn is_behind(&self) -> Result<bool> {
-        Ok(self.newest().await? > Some(self.version))
+        Ok(self.latest_version().await? > Some(self.version))
     }
 
-    async fn newest(&self) -> Result<Option<u64>> {
+    async fn latest_version(&self) -> Result<Option<u64>> {
         let all = self.metadata_files().await?;
         let newest = all.iter().filter_map(|name| names::version_of(name)).max();
         let is_foreign = |name: &&String| match newest {
             Some(_) => name.starts_with('v') && name.ends_with(".gz.metadata.json"),
-            None => name.ends_with(names::METADATA_END),
+            None => name.ends_with(names::METADATA_SUFFIX),
         };
         match all.iter().find(is_foreign) {
-            Some(name) => Err(self.refused(&format!(
+            Some(name) => Err(self.incompatible(&format!(
                 "is managed by a catalog, or has compressed metadata: found {name}"
             ))),
             None => Ok(newest),
@@ -248,8 +250,8 @@ impl Table {
     }
 
     async fn metadata_files(&self) -> Result<Vec<String>> {
-        let folder = self.place.below(METADATA);
-        let listed = self.place.store.list_with_delimiter(Some(&folder)).await?.objects;
+        let folder = self.root.below(METADATA);
+        let listed = self.root.store.list_with_delimiter(Some(&folder)).await?.objects;
         let names = listed.iter().filter_map(|it| it.location.filename());
         Ok(names.map(str::to_owned).collect())
     }
@@ -258,15 +260,15 @@ impl Table {
         manifest_list::read(&snapshot.manifest_list, &self.get(&snapshot.manifest_list).await?)
     }
 
-    /// A file of the folder of metadata, whatever else its address says.
+    /// Reads a file from the metadata directory, using only the file name of `address`.
     async fn get(&self, address: &str) -> Result<Bytes> {
         let found = self
-            .place
+            .root
             .store
-            .get(&self.path(METADATA, names::last_part(address)))
+            .get(&self.path(METADATA, names::file_name(address)))
             .await?;
         if found.meta.size > MAX_FILE_BYTES {
-            return Err(Error::damaged(
+            return Err(Error::corrupt(
                 address,
                 format!("the file exceeds {MAX_FILE_BYTES} bytes"),
             ));
@@ -275,19 +277,19 @@ impl Table {
     }
 
     async fn put(&self, folder: &str, name: &str, bytes: Bytes) -> Result<()> {
-        self.place.store.put(&self.path(folder, name), bytes.into()).await?;
+        self.root.store.put(&self.path(folder, name), bytes.into()).await?;
         Ok(())
     }
 
     async fn delete(&self, folder: &str, name: &str) -> Result<()> {
-        match self.place.store.delete(&self.path(folder, name)).await {
+        match self.root.store.delete(&self.path(folder, name)).await {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
             deleted => Ok(deleted?),
         }
     }
 
     fn path(&self, folder: &str, name: &str) -> Path {
-        self.place.below(&format!("{folder}/{name}"))
+        self.root.below(&format!("{folder}/{name}"))
     }
 
     fn address_of(&self, folder: &str, name: &str) -> String {

@@ -1,23 +1,23 @@
-//! What the files of a table are called. Pure.
+//! The naming scheme of a table's files.
 //!
-//! A file that is written for a commit bears the version that this is to make, and is committed as that version or never. So once the
-//! table has that version, a file that it does not lead to is of no use to anybody.
+//! A file's name contains the version that its commit tries to create, and the file is committed in that version or
+//! never. So after that version exists, any such file that it does not reference is an orphan.
 
 use uuid::Uuid;
 
 pub(super) const METADATA: &str = "metadata";
 pub(super) const DATA: &str = "data";
-/// It has the newest version, for readers without a catalog.
+/// Holds the latest version number, for readers without a catalog.
 pub(super) const HINT: &str = "version-hint.text";
-/// Hadoop's checksum of a hint that it has written.
+/// The checksum file that Hadoop writes next to the hint.
 pub(super) const HINT_CHECKSUM: &str = ".version-hint.text.crc";
-pub(super) const METADATA_END: &str = ".metadata.json";
-/// The endings of the files of an attempt.
-pub(super) const ROWS: &str = "parquet";
-pub(super) const MANIFEST: &str = "manifest.avro";
-pub(super) const LIST: &str = "list.avro";
+pub(super) const METADATA_SUFFIX: &str = ".metadata.json";
+/// Extensions of the files that a commit attempt writes.
+pub(super) const DATA_EXT: &str = "parquet";
+pub(super) const MANIFEST_EXT: &str = "manifest.avro";
+pub(super) const LIST_EXT: &str = "list.avro";
 
-/// One try to make a version.
+/// One attempt to commit a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Attempt {
     pub(super) version: u64,
@@ -25,20 +25,22 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// The one that has written a file; nothing for the files of other programs.
-    pub(super) fn of(address: &str) -> Option<Self> {
-        let (version, rest) = last_part(address).strip_prefix("weir-")?.split_once('-')?;
-        let (id, ending) = rest.split_once('.')?;
+    /// Identifies the attempt that wrote a file. Returns `None` for files of other programs.
+    pub(super) fn from_path(address: &str) -> Option<Self> {
+        let (version, rest) = file_name(address).strip_prefix("weir-")?.split_once('-')?;
+        let (id, extension) = rest.split_once('.')?;
         let attempt = Attempt {
             version: version.parse().ok()?,
             id: id.parse().ok()?,
         };
-        [ROWS, MANIFEST, LIST].contains(&ending).then_some(attempt)
+        [DATA_EXT, MANIFEST_EXT, LIST_EXT]
+            .contains(&extension)
+            .then_some(attempt)
     }
 
-    /// Names are in the order of their versions.
-    pub(super) fn file(&self, ending: &str) -> String {
-        format!("weir-{:010}-{}.{ending}", self.version, self.id.simple())
+    /// The version is zero-padded, so that names sort by version.
+    pub(super) fn file(&self, extension: &str) -> String {
+        format!("weir-{:010}-{}.{extension}", self.version, self.id.simple())
     }
 
     pub(super) fn snapshot_id(&self) -> i64 {
@@ -47,25 +49,25 @@ impl Attempt {
     }
 }
 
-/// As Hadoop's catalog has it.
-pub(super) fn of_version(version: u64) -> String {
-    format!("v{version}{METADATA_END}")
+/// Follows the naming of the Hadoop catalog.
+pub(super) fn metadata_file(version: u64) -> String {
+    format!("v{version}{METADATA_SUFFIX}")
 }
 
 pub(super) fn version_of(name: &str) -> Option<u64> {
-    let version: u32 = name.strip_prefix('v')?.strip_suffix(METADATA_END)?.parse().ok()?;
+    let version: u32 = name.strip_prefix('v')?.strip_suffix(METADATA_SUFFIX)?.parse().ok()?;
     Some(version.into())
 }
 
-pub(super) fn last_part(address: &str) -> &str {
+pub(super) fn file_name(address: &str) -> &str {
     address.rsplit('/').next().unwrap_or(address)
 }
 
-/// Whether two addresses are of one place, however their schemes are spelled.
-pub(super) fn is_same_place(one: &str, other: &str) -> bool {
-    fn bare(address: &str) -> &str {
+/// Whether two URIs refer to the same location, ignoring the schemes `file:`, `s3:` and `s3a:`.
+pub(super) fn is_same_location(one: &str, other: &str) -> bool {
+    fn strip_scheme(address: &str) -> &str {
         let rest = ["file:", "s3:", "s3a:"].iter().find_map(|it| address.strip_prefix(it));
         rest.unwrap_or(address).trim_matches('/')
     }
-    bare(one) == bare(other)
+    strip_scheme(one) == strip_scheme(other)
 }

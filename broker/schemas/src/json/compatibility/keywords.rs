@@ -12,7 +12,12 @@ impl Comparison<'_> {
     pub(super) fn keywords(&mut self, reader: View<'_>, writer: View<'_>, wanted: Types, written: Types) -> Result<()> {
         let (reads, writes) = (reader.node(), writer.node());
         require(written.without(wanted) == Types::NONE, "TYPE_NARROWED", "type")?;
-        for (index, limit) in reads.outline.limits.iter().filter(|it| LIMITS[it.0].0.meets(wanted)) {
+        for (index, limit) in reads
+            .outline
+            .limits
+            .iter()
+            .filter(|it| LIMITS[it.0].0.intersects(wanted))
+        {
             let (_, keyword, kind) = LIMITS[*index];
             let is_lower = keyword.starts_with("min") || keyword.ends_with("Minimum");
             let before = writes.outline.limits.iter().find(|it| it.0 == *index);
@@ -40,7 +45,7 @@ impl Comparison<'_> {
                 self.properties(reader, writer)?;
                 self.dependencies(reader, writer)?;
                 let rest = [reads, writes].map(|it| it.object.rest.or(it.object.unevaluated));
-                self.rest(
+                self.additional(
                     reader,
                     writer,
                     rest,
@@ -60,22 +65,22 @@ impl Comparison<'_> {
             "uniqueItems",
         )?;
         let rest = [reads, writes].map(|list| list.rest.or(list.unevaluated));
-        for position in 0..reads.first.len().max(writes.first.len()) {
+        for position in 0..reads.prefix.len().max(writes.prefix.len()) {
             let [wanted, written] = [(reads, rest[0]), (writes, rest[1])].map(|(list, rest)| {
                 // `items` for all elements says nothing about the positions of a tuple.
-                let rest = rest.filter(|id| !list.first.is_empty() || *id == NEVER);
-                list.first.get(position).copied().or(rest).unwrap_or(ANY)
+                let rest = rest.filter(|id| !list.prefix.is_empty() || *id == NEVER);
+                list.prefix.get(position).copied().or(rest).unwrap_or(ANY)
             });
-            let outcome = self.reads(reader.to(wanted), writer.to(written));
-            outcome.map_err(|it| it.inside(&position.to_string()).inside("items"))?;
+            let outcome = self.compare(reader.at(wanted), writer.at(written));
+            outcome.map_err(|it| it.in_field(&position.to_string()).in_field("items"))?;
         }
-        let is_comparable = reads.first.is_empty() == writes.first.is_empty() || rest[1] == Some(NEVER);
+        let is_comparable = reads.prefix.is_empty() == writes.prefix.is_empty() || rest[1] == Some(NEVER);
         let rest = [rest[0], rest[1].filter(|_| is_comparable)];
-        self.rest(reader, writer, rest, "ADDITIONAL_ITEMS_NARROWED", "items")
+        self.additional(reader, writer, rest, "ADDITIONAL_ITEMS_NARROWED", "items")
     }
 
     /// Compares the schemas for unlisted items or properties.
-    fn rest(
+    fn additional(
         &mut self,
         reader: View<'_>,
         writer: View<'_>,
@@ -87,15 +92,15 @@ impl Comparison<'_> {
             [ANY, _] | [_, NEVER] => Ok(()),
             [NEVER, _] | [_, ANY] => require(false, kind, keyword),
             [wanted, written] => self
-                .reads(reader.to(wanted), writer.to(written))
-                .map_err(|it| it.inside(keyword)),
+                .compare(reader.at(wanted), writer.at(written))
+                .map_err(|it| it.in_field(keyword)),
         }
     }
 
     fn properties(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().object, &writer.node().object);
         for name in BTreeSet::from_iter(reads.properties.keys().chain(writes.properties.keys())) {
-            self.budget.spend_on(name.len())?;
+            self.budget.spend_bytes(name.len())?;
             let (wanted, written) = (self.property(reader, name)?, self.property(writer, name)?);
             let is_new = !writes.properties.contains_key(name);
             let is_required = reads.required.contains(name)
@@ -106,7 +111,7 @@ impl Comparison<'_> {
                     !writes.required.contains(name)
                 };
             let outcome = match (wanted, written) {
-                _ if is_required && !reader.to(wanted).node().has_default => Err(incompatible(
+                _ if is_required && !reader.at(wanted).node().has_default => Err(incompatible(
                     "REQUIRED_ATTRIBUTE_ADDED",
                     "the reader requires it and has no default, but the writer may omit it",
                 )),
@@ -115,13 +120,13 @@ impl Comparison<'_> {
                     "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
                     "the writer may have this property, but the reader does not allow it",
                 )),
-                (_, ANY) if is_new && !reader.to(wanted).is_empty() => Err(incompatible(
+                (_, ANY) if is_new && !reader.at(wanted).is_empty() => Err(incompatible(
                     "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
                     "the writer allows any value under this name: properties can be added only if additionalProperties was false",
                 )),
-                _ => self.reads(reader.to(wanted), writer.to(written)),
+                _ => self.compare(reader.at(wanted), writer.at(written)),
             };
-            outcome.map_err(|it| it.inside(name))?;
+            outcome.map_err(|it| it.in_field(name))?;
         }
         Ok(())
     }
@@ -147,21 +152,21 @@ impl Comparison<'_> {
             self.budget.spend(written.len() as u64)?;
             // A list of names is a node that has `required` and no parts.
             let is_list = |it: View<'_>| it.is_empty() && !it.node().object.required.is_empty();
-            let wanted = reader.to(*wanted);
+            let wanted = reader.at(*wanted);
             let mut same = written
                 .iter()
                 .filter(|(of, _)| of == name)
-                .map(|(_, id)| writer.to(*id));
+                .map(|(_, id)| writer.at(*id));
             let outcome = match same.find(|it| is_list(*it) == is_list(wanted)) {
                 Some(written) if is_list(wanted) => {
                     let [wanted, written] = [wanted, written].map(|it| &it.node().object.required);
                     self.budget.spend(wanted.len() as u64)?;
                     require(wanted.is_subset(written), "DEPENDENCY_ARRAY_EXTENDED", "dependency")
                 }
-                Some(written) => self.reads(wanted, written),
+                Some(written) => self.compare(wanted, written),
                 None => require(false, "DEPENDENCY_ADDED", "dependency"),
             };
-            outcome.map_err(|it| it.inside(name).inside("dependencies"))?;
+            outcome.map_err(|it| it.in_field(name).in_field("dependencies"))?;
         }
         Ok(())
     }

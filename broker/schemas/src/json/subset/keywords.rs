@@ -4,12 +4,12 @@ use std::cmp::Ordering;
 
 use super::{Comparison, NodeRef, holds, incompatible, require};
 use crate::ValidationError;
-use crate::json::value::{is_multiple, order};
-use crate::json::{ANY, Bound, Count, Id, NEVER, Node, Types};
+use crate::json::value::{cmp_numbers, is_multiple};
+use crate::json::{ANY, Bound, CountRange, Id, NEVER, Node, Types};
 use crate::validation_error::Result;
 
 impl Comparison<'_> {
-    pub(super) fn own(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+    pub(super) fn own_keywords(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
         let (reads, writes) = (reader.node(), writer.node());
         let rejected = types.without(reads.types);
         if rejected != Types::NONE {
@@ -19,49 +19,49 @@ impl Comparison<'_> {
             ));
         }
         require(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
-        if types.meets(Types::NUMBER) {
-            numbers(reads, writes, types)?;
+        if types.intersects(Types::NUMBER) {
+            compare_numbers(reads, writes, types)?;
         }
-        if types.meets(Types::STRING) {
-            counts(reads.length, writes.length, "Length")?;
-            let written = writes.pattern.map(|place| writer.pattern(place));
-            let is_same = reads.pattern.is_none_or(|place| Some(reader.pattern(place)) == written);
+        if types.intersects(Types::STRING) {
+            compare_counts(reads.length, writes.length, "Length")?;
+            let written = writes.pattern.map(|index| writer.pattern(index));
+            let is_same = reads.pattern.is_none_or(|index| Some(reader.pattern(index)) == written);
             require(is_same, "PATTERN_CHANGED", "pattern")?;
         }
-        if types.meets(Types::ARRAY) {
+        if types.intersects(Types::ARRAY) {
             self.list(reader, writer)?;
         }
-        if types.meets(Types::OBJECT) {
+        if types.intersects(Types::OBJECT) {
             self.object(reader, writer)?;
             self.properties(reader, writer)?;
         }
         if let Some(ruled_out) = reads.not {
-            let proof = self.accepts_types(writer.to(writes.not.unwrap_or(NEVER)), reader.to(ruled_out), types);
+            let proof = self.accepts_types(writer.at(writes.not.unwrap_or(NEVER)), reader.at(ruled_out), types);
             require(holds(&proof)?, "NOT_TYPE_EXTENDED", "not")?;
         }
         if let Some([test, then, otherwise]) = reads.condition {
-            let [asked, written, else_written] = writes.condition.unwrap_or([ANY; 3]).map(|id| writer.to(id));
-            let test = reader.to(test);
-            let is_same = holds(&self.accepts(test, asked))? && holds(&self.accepts(asked, test))?;
+            let [written_if, written, else_written] = writes.condition.unwrap_or([ANY; 3]).map(|id| writer.at(id));
+            let test = reader.at(test);
+            let is_same = holds(&self.accepts(test, written_if))? && holds(&self.accepts(written_if, test))?;
             require(is_same, "CONDITION_CHANGED", "if")?;
-            self.accepts(reader.to(then), written)?;
-            self.accepts(reader.to(otherwise), else_written)?;
+            self.accepts(reader.at(then), written)?;
+            self.accepts(reader.at(otherwise), else_written)?;
         }
         self.unevaluated(reader, writer, types)
     }
 
     fn list(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().list, &writer.node().list);
-        counts(reads.count, writes.count, "Items")?;
+        compare_counts(reads.count, writes.count, "Items")?;
         let stays_unique = writes.is_unique || !reads.is_unique;
         require(stays_unique, "UNIQUE_ITEMS_ADDED", "uniqueItems")?;
         // The position after the listed ones stands for all further items.
-        for place in 0..=reads.first.len().max(writes.first.len()) {
+        for index in 0..=reads.prefix.len().max(writes.prefix.len()) {
             let [wanted, written] =
-                [reads, writes].map(|list| list.first.get(place).copied().or(list.rest).unwrap_or(ANY));
-            if writes.count.most.is_none_or(|most| (place as u64) < most) {
-                self.accepts(reader.to(wanted), writer.to(written))
-                    .map_err(|it| it.inside("items"))?;
+                [reads, writes].map(|list| list.prefix.get(index).copied().or(list.rest).unwrap_or(ANY));
+            if writes.count.max.is_none_or(|max| (index as u64) < max) {
+                self.accepts(reader.at(wanted), writer.at(written))
+                    .map_err(|it| it.in_field("items"))?;
             }
         }
         let Some((wanted, count)) = reads.contains else {
@@ -69,21 +69,21 @@ impl Comparison<'_> {
         };
         let written = writes.contains.filter(|(_, written)| count.includes(*written));
         require(written.is_some(), "CONTAINS_NARROWED", "contains")?;
-        let (wanted, written) = (reader.to(wanted), writer.to(written.unwrap_or_default().0));
+        let (wanted, written) = (reader.at(wanted), writer.at(written.unwrap_or_default().0));
         self.accepts(wanted, written)?;
-        count.most.map_or(Ok(()), |_| self.accepts(written, wanted))
+        count.max.map_or(Ok(()), |_| self.accepts(written, wanted))
     }
 
     fn object(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().object, &writer.node().object);
-        counts(reads.count, writes.count, "Properties")?;
+        compare_counts(reads.count, writes.count, "Properties")?;
         self.budget
             .spend((reads.required.len() + writes.required.len()) as u64)?;
         let has_default = |name: &&String| {
             reads
                 .properties
                 .get(*name)
-                .is_some_and(|id| reader.to(*id).node().has_default)
+                .is_some_and(|id| reader.at(*id).node().has_default)
         };
         if let Some(name) = reads
             .required
@@ -91,16 +91,16 @@ impl Comparison<'_> {
             .find(|name| !has_default(name))
         {
             let reason = "the reader requires it and has no default, but the writer may omit it";
-            return Err(incompatible("REQUIRED_ATTRIBUTE_ADDED", reason).inside(name));
+            return Err(incompatible("REQUIRED_ATTRIBUTE_ADDED", reason).in_field(name));
         }
         let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ANY));
-        let names = self.accepts_types(reader.to(wanted), writer.to(written), Types::STRING);
-        names.map_err(|it| it.inside("propertyNames"))?;
+        let names = self.accepts_types(reader.at(wanted), writer.at(written), Types::STRING);
+        names.map_err(|it| it.in_field("propertyNames"))?;
         for (name, wanted) in &reads.dependent {
             self.budget.spend(writes.dependent.len() as u64)?;
             let written = writes.dependent.iter().filter(|(of, _)| of == name).map(|(_, id)| *id);
-            let proof = self.accepts_any(reader.to(*wanted), writer, written.collect(), Types::OBJECT);
-            proof.map_err(|it| it.inside(name).inside("dependencies"))?;
+            let proof = self.accepts_any(reader.at(*wanted), writer, written.collect(), Types::OBJECT);
+            proof.map_err(|it| it.in_field(name).in_field("dependencies"))?;
         }
         Ok(())
     }
@@ -115,13 +115,13 @@ impl Comparison<'_> {
             .keys()
             .filter(|name| !reads.properties.contains_key(*name));
         for name in reads.properties.keys().chain(only_written) {
-            self.budget.spend_on(name.len())?;
+            self.budget.spend_bytes(name.len())?;
             let written = self.checker(writer).schemas_of(writes, name)?;
             let is_open = written.iter().all(|id| *id == ANY);
             for wanted in self.checker(reader).schemas_of(reads, name)? {
-                let proof = self.accepts_any(reader.to(wanted), writer, written.clone(), Types::default());
+                let proof = self.accepts_any(reader.at(wanted), writer, written.clone(), Types::default());
                 holds(&proof)?;
-                proof.map_err(|error| explained(wanted, is_open).unwrap_or(error).inside(name))?;
+                proof.map_err(|error| specific_error(wanted, is_open).unwrap_or(error).in_field(name))?;
             }
         }
         // Properties that neither side lists.
@@ -134,16 +134,16 @@ impl Comparison<'_> {
         self.budget.spend(((wanted.len() + 1) * (written.len() + 1)) as u64)?;
         for (pattern, id) in &wanted {
             let proof = match written.iter().find(|(same, _)| same == pattern) {
-                Some((_, same)) => self.accepts(reader.to(*id), writer.to(*same)),
-                None => self.accepts_all(reader.to(*id), writer, written.iter().map(|it| it.1).chain([rest])),
+                Some((_, same)) => self.accepts(reader.at(*id), writer.at(*same)),
+                None => self.accepts_all(reader.at(*id), writer, written.iter().map(|it| it.1).chain([rest])),
             };
-            proof.map_err(|it| it.inside(pattern))?;
+            proof.map_err(|it| it.in_field(pattern))?;
         }
         let others = written
             .iter()
             .filter(|(pattern, _)| !wanted.iter().any(|(same, _)| same == pattern));
         let proof = self.accepts_all(
-            reader.to(reads.rest.unwrap_or(ANY)),
+            reader.at(reads.rest.unwrap_or(ANY)),
             writer,
             others.map(|it| it.1).chain([rest]),
         );
@@ -152,11 +152,11 @@ impl Comparison<'_> {
 
     /// The writer's value satisfies all of `ids`, so a proof for one is enough.
     fn accepts_any(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, mut ids: Vec<Id>, types: Types) -> Result<()> {
-        let mut proof = self.accepts_types(reader, writer.to(ids.pop().unwrap_or(ANY)), types);
+        let mut proof = self.accepts_types(reader, writer.at(ids.pop().unwrap_or(ANY)), types);
         while let Some(id) = ids.pop()
             && !holds(&proof)?
         {
-            proof = self.accepts_types(reader, writer.to(id), types);
+            proof = self.accepts_types(reader, writer.at(id), types);
         }
         proof
     }
@@ -167,12 +167,12 @@ impl Comparison<'_> {
         writer: NodeRef<'_>,
         mut ids: impl Iterator<Item = Id>,
     ) -> Result<()> {
-        ids.try_for_each(|id| self.accepts(reader, writer.to(id)))
+        ids.try_for_each(|id| self.accepts(reader, writer.at(id)))
     }
 }
 
 /// Specific reasons for the two most common mistakes.
-fn explained(wanted: Id, is_open: bool) -> Option<ValidationError> {
+fn specific_error(wanted: Id, is_open: bool) -> Option<ValidationError> {
     if wanted == NEVER {
         let reason = "the writer may have this property, but the reader does not allow it";
         return Some(incompatible("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
@@ -183,7 +183,7 @@ fn explained(wanted: Id, is_open: bool) -> Option<ValidationError> {
 }
 
 /// Compares the keywords `min{name}` and `max{name}`.
-fn counts(reads: Count, writes: Count, name: &str) -> Result<()> {
+fn compare_counts(reads: CountRange, writes: CountRange, name: &str) -> Result<()> {
     if reads.includes(writes) {
         return Ok(());
     }
@@ -191,10 +191,10 @@ fn counts(reads: Count, writes: Count, name: &str) -> Result<()> {
     require(false, &kind, &format!("min{name} or max{name}"))
 }
 
-fn numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
-    let has_minimum = includes(&reads.minimum, &writes.minimum, Ordering::Greater);
+fn compare_numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
+    let has_minimum = bound_includes(&reads.minimum, &writes.minimum, Ordering::Greater);
     require(has_minimum, "MINIMUM_INCREASED", "minimum")?;
-    let has_maximum = includes(&reads.maximum, &writes.maximum, Ordering::Less);
+    let has_maximum = bound_includes(&reads.maximum, &writes.maximum, Ordering::Less);
     require(has_maximum, "MAXIMUM_DECREASED", "maximum")?;
     let whole = (types.and(Types::NUMBER) == Types::INTEGER).then(|| 1.into());
     let mut steps = writes.multiple_of.iter().chain(&whole);
@@ -203,11 +203,11 @@ fn numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
     require(is_divisor, "MULTIPLE_OF_CHANGED", "multipleOf")
 }
 
-fn includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) -> bool {
+fn bound_includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) -> bool {
     let Some(wanted) = wanted else { return true };
     written
         .as_ref()
-        .is_some_and(|written| match order(&written.at, &wanted.at) {
+        .is_some_and(|written| match cmp_numbers(&written.value, &wanted.value) {
             Ordering::Equal => written.is_exclusive || !wanted.is_exclusive,
             side => side == inwards,
         })

@@ -4,13 +4,13 @@ use super::{Registry, record};
 use crate::ValidationError;
 use crate::registry::{Record, ValueError, Values};
 
-fn with(mut body: Value, more: Value) -> Value {
+fn merge(mut body: Value, more: Value) -> Value {
     body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     body
 }
 
 #[test]
-fn a_schema_has_one_id_under_all_subjects_however_it_is_spelled() {
+fn equivalent_schemas_share_one_id_across_subjects() {
     let mut registry = Registry::default();
     assert_eq!(
         registry.register("a", json!({"schema": r#"{"type": "string"}"#})),
@@ -22,14 +22,14 @@ fn a_schema_has_one_id_under_all_subjects_however_it_is_spelled() {
     );
     assert_eq!(registry.register("b%2Fc", json!({"schema": " \"string\" "})), Ok(1));
     assert_eq!(registry.log.len(), 2);
-    assert_eq!(registry.bare("GET /subjects"), Ok(json!(["a", "b/c"])));
-    assert_eq!(registry.bare("GET /subjects?offset=1&limit=-1"), Ok(json!(["b/c"])));
-    assert_eq!(registry.bare("GET /schemas/ids/1"), Ok(json!({"schema": "\"string\""})));
-    assert_eq!(registry.bare("GET /schemas/ids/1/subjects"), Ok(json!(["a", "b/c"])));
+    assert_eq!(registry.call("GET /subjects"), Ok(json!(["a", "b/c"])));
+    assert_eq!(registry.call("GET /subjects?offset=1&limit=-1"), Ok(json!(["b/c"])));
+    assert_eq!(registry.call("GET /schemas/ids/1"), Ok(json!({"schema": "\"string\""})));
+    assert_eq!(registry.call("GET /schemas/ids/1/subjects"), Ok(json!(["a", "b/c"])));
     let first = json!({"subject": "a", "version": 1, "id": 1, "schema": "\"string\""});
-    assert_eq!(registry.bare("GET /subjects/a/versions/latest"), Ok(first.clone()));
+    assert_eq!(registry.call("GET /subjects/a/versions/latest"), Ok(first.clone()));
     assert_eq!(
-        registry.ask("POST /subjects/a", json!({"schema": "\"string\""})),
+        registry.send("POST /subjects/a", json!({"schema": "\"string\""})),
         Ok(first)
     );
     for (line, code) in [
@@ -43,9 +43,9 @@ fn a_schema_has_one_id_under_all_subjects_however_it_is_spelled() {
         ("PATCH /subjects/a", 405),
         ("GET /associations/resources/-/a", 404),
     ] {
-        assert_eq!(registry.bare(line), Err(code), "{line}");
+        assert_eq!(registry.call(line), Err(code), "{line}");
     }
-    assert_eq!(registry.ask("POST /subjects/a", record(&[])), Err(40403));
+    assert_eq!(registry.send("POST /subjects/a", record(&[])), Err(40403));
     assert_eq!(registry.register("a", json!({"schema": "{"})), Err(42201));
     assert_eq!(
         registry.register("a", json!({"schema": "{}", "schemaType": "XML"})),
@@ -54,7 +54,7 @@ fn a_schema_has_one_id_under_all_subjects_however_it_is_spelled() {
 }
 
 #[test]
-fn normalizing_makes_order_mean_nothing() {
+fn normalize_ignores_member_order() {
     let mut registry = Registry::default();
     let json = |text: &str| json!({"schemaType": "JSON", "schema": text});
     let (one, other) = (
@@ -62,15 +62,15 @@ fn normalizing_makes_order_mean_nothing() {
         json(r#"{"title":"t","type":"string"}"#),
     );
     assert_eq!(registry.register("a", one), Ok(1));
-    assert_eq!(registry.ask("POST /subjects/a", other.clone()), Err(40403));
-    assert!(registry.ask("POST /subjects/a?normalize=True", other.clone()).is_ok());
-    registry.ask("PUT /config", json!({"normalize": true})).unwrap();
+    assert_eq!(registry.send("POST /subjects/a", other.clone()), Err(40403));
+    assert!(registry.send("POST /subjects/a?normalize=True", other.clone()).is_ok());
+    registry.send("PUT /config", json!({"normalize": true})).unwrap();
     assert_eq!(registry.register("a", other), Ok(1));
 }
 
 #[test]
-fn each_level_asks_its_own() {
-    // Behind the versions [a], [a?]: what each would be beside the second, and beside both.
+fn enforces_each_compatibility_level() {
+    // With versions [a] and [a?] registered: whether each level accepts the schemas [], [a, b] and [a, b?].
     for (level, taken) in [
         ("NONE", [true, true, true]),
         ("BACKWARD", [true, false, true]),
@@ -84,15 +84,15 @@ fn each_level_asks_its_own() {
         registry.register("s", record(&["a"])).unwrap();
         registry.register("s", record(&["a?"])).unwrap();
         registry
-            .ask("PUT /config/s", json!({"compatibility": level.to_lowercase()}))
+            .send("PUT /config/s", json!({"compatibility": level.to_lowercase()}))
             .unwrap();
         for (fields, is_taken) in [&[][..], &["a", "b"], &["a", "b?"]].into_iter().zip(taken) {
             let verdict = registry
-                .ask("POST /compatibility/subjects/s/versions?verbose=true", record(fields))
+                .send("POST /compatibility/subjects/s/versions?verbose=true", record(fields))
                 .unwrap();
             assert_eq!(verdict["is_compatible"], is_taken, "{level} {fields:?}");
             assert_eq!(verdict["messages"] == json!([]), is_taken);
-            let registered = Registry::of(registry.log.clone()).register("s", record(fields));
+            let registered = Registry::from_log(registry.log.clone()).register("s", record(fields));
             assert_eq!(
                 registered,
                 if is_taken { Ok(3) } else { Err(409) },
@@ -104,17 +104,17 @@ fn each_level_asks_its_own() {
     registry.register("s", record(&[])).unwrap();
     registry.register("s", record(&["a?"])).unwrap();
     registry
-        .ask("PUT /config", json!({"compatibility": "BACKWARD_TRANSITIVE"}))
+        .send("PUT /config", json!({"compatibility": "BACKWARD_TRANSITIVE"}))
         .unwrap();
     assert_eq!(registry.register("s", record(&["a"])), Err(409));
-    let against_latest = registry.ask("POST /compatibility/subjects/s/versions/latest", record(&["a"]));
+    let against_latest = registry.send("POST /compatibility/subjects/s/versions/latest", record(&["a"]));
     assert_eq!(against_latest, Ok(json!({"is_compatible": true})));
-    assert_eq!(registry.ask("PUT /config", json!({"compatibility": "UP"})), Err(42203));
-    assert_eq!(registry.ask("PUT /config", json!({"alias": "t"})), Err(42205));
+    assert_eq!(registry.send("PUT /config", json!({"compatibility": "UP"})), Err(42203));
+    assert_eq!(registry.send("PUT /config", json!({"alias": "t"})), Err(42205));
 }
 
 #[test]
-fn deleting_has_two_steps_and_leaves_what_is_referred_to() {
+fn delete_is_soft_then_permanent_and_blocked_by_references() {
     let mut registry = Registry::default();
     registry.register("inner", record(&["a"])).unwrap();
     let references = json!([{"name": "R", "subject": "inner", "version": -1}]);
@@ -136,74 +136,76 @@ fn deleting_has_two_steps_and_leaves_what_is_referred_to() {
         ("DELETE /subjects/outer?permanent=true", Ok(json!([1]))),
         ("GET /schemas/ids/2", Err(40403)),
     ] {
-        assert_eq!(registry.bare(line), answer, "{line}");
+        assert_eq!(registry.call(line), answer, "{line}");
     }
     assert_eq!(registry.register("outer", outer), Err(42201));
     assert_eq!(registry.register("inner", record(&["a"])), Ok(1));
-    assert_eq!(registry.bare("GET /subjects/inner/versions"), Ok(json!([2])));
+    assert_eq!(registry.call("GET /subjects/inner/versions"), Ok(json!([2])));
 }
 
 #[test]
-fn modes_say_who_gives_ids_and_whether_anybody_does() {
+fn enforces_import_and_readonly_modes() {
     let mut registry = Registry::default();
-    let at = |fields, id, version| with(record(fields), json!({"id": id, "version": version}));
+    let at = |fields, id, version| merge(record(fields), json!({"id": id, "version": version}));
     assert_eq!(registry.register("s", at(&["a"], 70, 5)), Err(42205));
     registry.register("old", record(&[])).unwrap();
-    assert_eq!(registry.ask("PUT /mode", json!({"mode": "IMPORT"})), Err(42205));
-    registry.ask("PUT /mode/s", json!({"mode": "IMPORT"})).unwrap();
+    assert_eq!(registry.send("PUT /mode", json!({"mode": "IMPORT"})), Err(42205));
+    registry.send("PUT /mode/s", json!({"mode": "IMPORT"})).unwrap();
     assert_eq!(registry.register("s", at(&["a"], 70, 5)), Ok(70));
     assert_eq!(registry.register("s", at(&["b"], 60, 4)), Ok(60));
     for refused in [at(&["c"], 70, 6), at(&["c"], 71, 5), record(&["c"])] {
         assert_eq!(registry.register("s", refused), Err(42205));
     }
-    assert_eq!(registry.bare("DELETE /mode/s"), Ok(json!({"mode": "IMPORT"})));
+    assert_eq!(registry.call("DELETE /mode/s"), Ok(json!({"mode": "IMPORT"})));
     assert_eq!(registry.register("s", record(&["a", "c?"])), Ok(71));
-    registry.ask("PUT /mode", json!({"mode": "READONLY"})).unwrap();
+    registry.send("PUT /mode", json!({"mode": "READONLY"})).unwrap();
     assert_eq!(registry.register("s", record(&["a"])), Ok(70));
     assert_eq!(registry.register("t", record(&["a"])), Err(42205));
-    assert_eq!(registry.bare("DELETE /subjects/s"), Err(42205));
-    registry.ask("PUT /mode/t", json!({"mode": "READWRITE"})).unwrap();
+    assert_eq!(registry.call("DELETE /subjects/s"), Err(42205));
+    registry.send("PUT /mode/t", json!({"mode": "READWRITE"})).unwrap();
     assert_eq!(registry.register("t", record(&["a"])), Ok(70));
-    registry.ask("PUT /mode", json!({"mode": "READONLY_OVERRIDE"})).unwrap();
+    registry
+        .send("PUT /mode", json!({"mode": "READONLY_OVERRIDE"}))
+        .unwrap();
     assert_eq!(registry.register("t", record(&[])), Err(42205));
-    assert_eq!(registry.ask("PUT /mode", json!({"mode": "ANY"})), Err(42204));
+    assert_eq!(registry.send("PUT /mode", json!({"mode": "ANY"})), Err(42204));
 }
 
 #[test]
-fn rules_are_kept_and_go_on_to_the_next_version() {
+fn new_version_inherits_metadata_and_rules() {
     let mut registry = Registry::default();
     let beside = json!({"metadata": {"properties": {"major": "2"}}, "ruleSet": {"domainRules": [{"name": "encrypt"}]}});
-    registry.register("s", with(record(&[]), beside.clone())).unwrap();
+    registry.register("s", merge(record(&[]), beside.clone())).unwrap();
     assert_eq!(registry.register("s", record(&[])), Ok(1));
     assert_eq!(registry.register("s", record(&["a?"])), Ok(2));
-    let found = registry.bare("GET /subjects/s/metadata?key=major&value=2").unwrap();
+    let found = registry.call("GET /subjects/s/metadata?key=major&value=2").unwrap();
     assert_eq!((&found["id"], &found["ruleSet"]), (&json!(2), &beside["ruleSet"]));
 }
 
 #[test]
-fn nothing_is_told_of_a_subject_that_is_not_his() {
-    let mut registry = Registry::of([Record {
+fn hides_unauthorized_subjects() {
+    let mut registry = Registry::from_log([Record {
         key: r#"{"keytype":"SCHEMA","subject":"secret","version":1,"magic":1}"#.to_owned(),
         value: Some(json!({"id": 1, "schema": r#"{"type":"record","name":"R","fields":[]}"#}).to_string()),
     }]);
-    assert_eq!(registry.bare("GET /subjects"), Ok(json!([])));
-    assert_eq!(registry.bare("GET /schemas"), Ok(json!([])));
-    assert_eq!(registry.bare("GET /schemas/ids/1"), Err(40301));
+    assert_eq!(registry.call("GET /subjects"), Ok(json!([])));
+    assert_eq!(registry.call("GET /schemas"), Ok(json!([])));
+    assert_eq!(registry.call("GET /schemas/ids/1"), Err(40301));
     let referring = json!({"schema": "\"R\"", "references": [{"name": "R", "subject": "secret", "version": 1}]});
     assert_eq!(registry.register("mine", referring), Err(40301));
     assert_eq!(registry.register("mine", record(&[])), Ok(1));
-    assert_eq!(registry.bare("GET /schemas/ids/1/subjects"), Ok(json!(["mine"])));
+    assert_eq!(registry.call("GET /schemas/ids/1/subjects"), Ok(json!(["mine"])));
 }
 
 #[test]
-fn values_need_a_version_of_their_subject() {
+fn values_must_match_live_version_of_subject() {
     let mut registry = Registry::default();
     registry.register("t-value", record(&["a"])).unwrap();
     registry.register("other", record(&["b"])).unwrap();
     let check = |registry: &Registry, in_passing: bool, value: &[u8]| {
         let values = match in_passing {
-            true => Values::in_passing(&registry.state, &registry.parsed, value.len()),
-            false => Values::new(&registry.state, &registry.parsed, value.len()),
+            true => Values::in_passing(&registry.state, &registry.cache, value.len()),
+            false => Values::new(&registry.state, &registry.cache, value.len()),
         };
         values.check_all("t-value", [None, Some(value)].into_iter())
     };
@@ -222,12 +224,12 @@ fn values_need_a_version_of_their_subject() {
         check(&registry, true, &good[..5]),
         Err((1, ValueError::Misfit(1, ValidationError::Wrong { .. })))
     ));
-    registry.bare("DELETE /subjects/t-value").unwrap();
+    registry.call("DELETE /subjects/t-value").unwrap();
     assert!(matches!(
         check(&registry, true, &good),
         Err((1, ValueError::Unknown { id: 1, .. }))
     ));
-    let shown = Values::new(&registry.state, &registry.parsed, 0).json_of(&good);
+    let shown = Values::new(&registry.state, &registry.cache, 0).json_of(&good);
     assert_eq!(shown.as_deref(), Ok(r#"{"a":1}"#));
 }
 
@@ -238,13 +240,13 @@ fn an_unsafe_change_that_confluent_accepts_gets_a_warning() {
     registry.register("s", body(json!({"type": "object"}))).unwrap();
     let stricter = body(json!({"type": "object", "required": ["a"]}));
     let tested = registry
-        .ask("POST /compatibility/subjects/s/versions?verbose=true", stricter.clone())
+        .send("POST /compatibility/subjects/s/versions?verbose=true", stricter.clone())
         .unwrap();
     assert_eq!(
         (&tested["is_compatible"], &tested["messages"]),
         (&json!(true), &json!([]))
     );
-    let registered = registry.ask("POST /subjects/s/versions", stricter).unwrap();
+    let registered = registry.send("POST /subjects/s/versions", stricter).unwrap();
     assert_eq!(
         (&registered["id"], &registered["warnings"]),
         (&json!(2), &tested["warnings"])
@@ -255,6 +257,6 @@ fn an_unsafe_change_that_confluent_accepts_gets_a_warning() {
             .unwrap()
             .contains("REQUIRED_ATTRIBUTE_ADDED at /a")
     );
-    let relaxed = registry.ask("POST /subjects/s/versions", body(json!({}))).unwrap();
+    let relaxed = registry.send("POST /subjects/s/versions", body(json!({}))).unwrap();
     assert_eq!(relaxed.get("warnings"), None);
 }

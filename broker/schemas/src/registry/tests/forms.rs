@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Most, Registry};
+use super::{DenySecret, Registry};
 use crate::registry::{Record, Request, Values, decide_before_upgrade};
 
 /// JSON with `'` for quotes.
@@ -21,16 +21,16 @@ fn body(kind: &str, text: &str) -> Value {
 }
 
 /// Registers a schema, checks that both it and the stored text find that version, and returns the stored text.
-fn stored(kind: &str, text: &str, query: &str) -> Result<String, u16> {
+fn stored_text(kind: &str, text: &str, query: &str) -> Result<String, u16> {
     let mut registry = Registry::default();
-    registry.ask(&format!("POST /subjects/s/versions{query}"), body(kind, text))?;
-    let fetched = registry.bare("GET /schemas/ids/1")?["schema"]
+    registry.send(&format!("POST /subjects/s/versions{query}"), body(kind, text))?;
+    let fetched = registry.call("GET /schemas/ids/1")?["schema"]
         .as_str()
         .unwrap()
         .to_owned();
     for text in [text, &fetched] {
         for path in ["s", "s/versions", "other/versions"] {
-            let found = registry.ask(&format!("POST /subjects/{path}{query}"), body(kind, text));
+            let found = registry.send(&format!("POST /subjects/{path}{query}"), body(kind, text));
             assert_eq!(found.map(|it| it["id"].clone()), Ok(json!(1)), "{path} {text}");
         }
     }
@@ -38,8 +38,8 @@ fn stored(kind: &str, text: &str, query: &str) -> Result<String, u16> {
 }
 
 /// A registry whose subject `s` has these texts, as an earlier release stored them.
-fn released(kind: &str, texts: &[&str]) -> Registry {
-    Registry::of(texts.iter().zip(1..).map(|(text, number)| Record {
+fn legacy_registry(kind: &str, texts: &[&str]) -> Registry {
+    Registry::from_log(texts.iter().zip(1..).map(|(text, number)| Record {
         key: json!({"keytype": "SCHEMA", "subject": "s", "version": number, "magic": 1}).to_string(),
         value: Some(json!({"id": number, "schemaType": kind, "schema": text}).to_string()),
     }))
@@ -92,9 +92,9 @@ fn avro_is_stored_in_canonical_form() {
         ),
     ] {
         let normalized = if normalized.is_empty() { canonical } else { normalized };
-        assert_eq!(stored("AVRO", &with_field(sent), ""), Ok(with_field(canonical)));
+        assert_eq!(stored_text("AVRO", &with_field(sent), ""), Ok(with_field(canonical)));
         assert_eq!(
-            stored("AVRO", &with_field(sent), "?normalize=true"),
+            stored_text("AVRO", &with_field(sent), "?normalize=true"),
             Ok(with_field(normalized))
         );
     }
@@ -103,7 +103,7 @@ fn avro_is_stored_in_canonical_form() {
         "'type':'double','default':'x'",
         "'type':'int' /* open",
     ] {
-        assert_eq!(stored("AVRO", &with_field(invalid), ""), Err(42201), "{invalid}");
+        assert_eq!(stored_text("AVRO", &with_field(invalid), ""), Err(42201), "{invalid}");
     }
 }
 
@@ -121,13 +121,17 @@ fn invalid_defaults_are_refused_with_normalize_or_by_config() {
         (inner, "{'x':1}", "{'y':1}"),
     ] {
         let [valid, invalid] = [valid, invalid].map(|default| with_field(&format!("'type':{of},'default':{default}")));
-        assert_eq!(stored("AVRO", &valid, "?normalize=true"), Ok(valid.clone()));
-        assert_eq!(stored("AVRO", &invalid, "?normalize=true"), Err(42201), "{invalid}");
-        assert_eq!(stored("AVRO", &invalid, ""), Ok(invalid.clone()));
+        assert_eq!(stored_text("AVRO", &valid, "?normalize=true"), Ok(valid.clone()));
+        assert_eq!(
+            stored_text("AVRO", &invalid, "?normalize=true"),
+            Err(42201),
+            "{invalid}"
+        );
+        assert_eq!(stored_text("AVRO", &invalid, ""), Ok(invalid.clone()));
     }
     let invalid = with_field("'type':'string','default':null");
-    let (mut registry, invalid) = (released("AVRO", &[&invalid]), body("AVRO", &invalid));
-    let tested = registry.ask(
+    let (mut registry, invalid) = (legacy_registry("AVRO", &[&invalid]), body("AVRO", &invalid));
+    let tested = registry.send(
         "POST /compatibility/subjects/t/versions?normalize=true",
         invalid.clone(),
     );
@@ -135,7 +139,7 @@ fn invalid_defaults_are_refused_with_normalize_or_by_config() {
     let hyphen = body("AVRO", &quoted("{'type':'fixed','name':'a-b.F','size':1}"));
     assert_eq!(registry.register("before", hyphen.clone()), Ok(2));
     registry
-        .ask("PUT /config", json!({"validateNewSchemas": true}))
+        .send("PUT /config", json!({"validateNewSchemas": true}))
         .unwrap();
     assert_eq!(registry.register("s", invalid.clone()), Ok(1));
     assert_eq!(registry.register("t", invalid), Err(42201));
@@ -151,25 +155,28 @@ fn versions_of_earlier_releases_keep_their_ids() {
     ]
     .map(with_field);
     let first = with_field("'type':'int','order':'ascending'");
-    assert_eq!(released("AVRO", &[&first]).register("s", body("AVRO", &plain)), Ok(1));
-    let mut registry = released("AVRO", &[&first, &plain]);
+    assert_eq!(
+        legacy_registry("AVRO", &[&first]).register("s", body("AVRO", &plain)),
+        Ok(1)
+    );
+    let mut registry = legacy_registry("AVRO", &[&first, &plain]);
     for (text, id) in [(&ascending, 1), (&plain, 2), (&empty, 2)] {
         for path in ["s", "s?normalize=true", "s/versions", &format!("other{id}/versions")] {
-            let found = registry.ask(&format!("POST /subjects/{path}"), body("AVRO", text));
+            let found = registry.send(&format!("POST /subjects/{path}"), body("AVRO", text));
             assert_eq!(found.unwrap()["id"], id, "{path} {text}");
         }
     }
-    assert_eq!(registry.bare("GET /schemas/ids/1"), Ok(json!({"schema": first})));
+    assert_eq!(registry.call("GET /schemas/ids/1"), Ok(json!({"schema": first})));
 
     let [before, after] = [
         "message M { oneof o { int32 a = 1; } optional int32 b = 2; }",
         "message M { optional int32 b = 2; oneof o { int32 a = 1; } }",
     ];
     assert_eq!(
-        released("PROTOBUF", &[before]).register("s", body("PROTOBUF", after)),
+        legacy_registry("PROTOBUF", &[before]).register("s", body("PROTOBUF", after)),
         Ok(1)
     );
-    let mut registry = released("PROTOBUF", &[before, after]);
+    let mut registry = legacy_registry("PROTOBUF", &[before, after]);
     for [one, other] in [["s", "s"], ["t", "u"]] {
         assert_eq!(registry.register(one, body("PROTOBUF", before)), Ok(1));
         assert_eq!(registry.register(other, body("PROTOBUF", after)), Ok(2));
@@ -196,7 +203,7 @@ fn avro_references_are_resolved_on_request() {
             ("", &outer),
         ] {
             let answer = registry
-                .ask(&format!("{line}?format={format}"), request.clone())
+                .send(&format!("{line}?format={format}"), request.clone())
                 .unwrap();
             assert_eq!(
                 (&answer["schema"], &answer["references"]),
@@ -204,10 +211,10 @@ fn avro_references_are_resolved_on_request() {
             );
         }
     }
-    let text = registry.bare("GET /schemas/ids/2/schema?format=resolved").unwrap();
+    let text = registry.call("GET /schemas/ids/2/schema?format=resolved").unwrap();
     assert_eq!(text["fields"][0]["type"]["size"], 1);
     assert_eq!(registry.register("s", body("AVRO", &resolved)), Ok(2));
-    assert_eq!(registry.bare("GET /schemas/ids/2?format=logical"), Err(42205));
+    assert_eq!(registry.call("GET /schemas/ids/2?format=logical"), Err(42205));
 }
 
 #[test]
@@ -216,8 +223,8 @@ fn json_schema_is_stored_in_canonical_form() {
         quoted("{ 'title': '\\u0041\\/', 'maximum': 1.50, 'minimum': 1e2, 'default': 0.00000001, 'const': 0.05 }");
     let canonical = quoted("{'title':'A/','maximum':1.50,'minimum':1E+2,'default':1E-8,'const':0.05}");
     let normalized = quoted("{'const':0.05,'default':1E-8,'maximum':1.50,'minimum':1E+2,'title':'A/'}");
-    assert_eq!(stored("JSON", &sent, ""), Ok(canonical));
-    assert_eq!(stored("JSON", &sent, "?normalize=true"), Ok(normalized));
+    assert_eq!(stored_text("JSON", &sent, ""), Ok(canonical));
+    assert_eq!(stored_text("JSON", &sent, "?normalize=true"), Ok(normalized));
 }
 
 /// As Kafka Connect's converter writes the key of a Debezium topic.
@@ -237,18 +244,18 @@ message Key {
 "#;
 
 #[test]
-fn protobuf_of_connect_is_stored_and_decoded() {
+fn kafka_connect_protobuf_is_stored_and_decoded() {
     for package in ["db-1.public.orders", "io.confluent.shop"] {
         let text = CONNECT.replace("db-1.public.orders", package);
-        assert_eq!(stored("PROTOBUF", &text, ""), Ok(text.clone()));
+        assert_eq!(stored_text("PROTOBUF", &text, ""), Ok(text.clone()));
         assert!(
-            stored("PROTOBUF", &text, "?normalize=true")
+            stored_text("PROTOBUF", &text, "?normalize=true")
                 .unwrap()
                 .contains("params: {\n")
         );
         let mut registry = Registry::default();
         registry.register("s", body("PROTOBUF", &text)).unwrap();
-        let json = Values::new(&registry.state, &registry.parsed, 0).json_of(b"\0\0\0\0\x01\0\x08\x07");
+        let json = Values::new(&registry.state, &registry.cache, 0).json_of(b"\0\0\0\0\x01\0\x08\x07");
         assert_eq!(json.as_deref(), Ok(r#"{"id":7}"#));
         assert_eq!(
             registry.register("s", body("PROTOBUF", &text.replace("int16", "int8"))),
@@ -268,13 +275,13 @@ fn protobuf_of_connect_is_stored_and_decoded() {
         ),
     ] {
         assert_eq!(
-            stored("PROTOBUF", text, "").err(),
+            stored_text("PROTOBUF", text, "").err(),
             (!is_valid).then_some(42201),
             "{text}"
         );
     }
     // A descriptor of `message M { int32 a = 1 [(confluent.field_meta).doc = "d"]; }`, also without the import.
-    let descriptor = stored("PROTOBUF", "IhYKAU0SEQoBYRgBKAVCBoJEAwoBZCABYgZwcm90bzM=", "").unwrap();
+    let descriptor = stored_text("PROTOBUF", "IhYKAU0SEQoBYRgBKAVCBoJEAwoBZCABYgZwcm90bzM=", "").unwrap();
     assert!(
         descriptor.contains("int32 a = 1 [(confluent.field_meta) = {\n    doc: \"d\"\n  }];"),
         "{descriptor}"
@@ -282,7 +289,7 @@ fn protobuf_of_connect_is_stored_and_decoded() {
 }
 
 #[test]
-fn what_release_0_1_cannot_parse_waits_for_the_upgrade() {
+fn rejects_schemas_unparsable_by_0_1_until_upgrade() {
     let registry = Registry::default();
     let register = |text| {
         let request = Request::new(
@@ -293,8 +300,8 @@ fn what_release_0_1_cannot_parse_waits_for_the_upgrade() {
         decide_before_upgrade(
             &request.unwrap(),
             &registry.state,
-            &registry.parsed,
-            &Most,
+            &registry.cache,
+            &DenySecret,
             "upgrade first",
         )
     };
@@ -334,11 +341,11 @@ enum E {
         .replace("\"A\"\n", "\"A\",\n    (my.own) = 1\n")
         .replace("E c", ".p.E c")
         .replace("7 to 7, 3;", "3;\n  reserved 7;");
-    assert_eq!(stored("PROTOBUF", sent, "").as_deref(), Ok(canonical));
-    assert_eq!(stored("PROTOBUF", sent, "?normalize=true"), Ok(normalized));
-    let answer = released("PROTOBUF", &[sent]).bare("GET /schemas/ids/1?format=ignore_extensions");
+    assert_eq!(stored_text("PROTOBUF", sent, "").as_deref(), Ok(canonical));
+    assert_eq!(stored_text("PROTOBUF", sent, "?normalize=true"), Ok(normalized));
+    let answer = legacy_registry("PROTOBUF", &[sent]).call("GET /schemas/ids/1?format=ignore_extensions");
     assert_eq!(answer.unwrap()["schema"], canonical.replace("    (my.own) = 1,\n", ""));
     // With the map first, its entry would take the index of N.
     let nested = "message M { message N {} map<string, N> m = 1; }";
-    assert_eq!(stored("PROTOBUF", nested, "").as_deref(), Ok(nested));
+    assert_eq!(stored_text("PROTOBUF", nested, "").as_deref(), Ok(nested));
 }

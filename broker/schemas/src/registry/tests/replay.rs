@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Registry, record};
 use crate::registry::Record;
 
-/// The log with its first so many records cleaned: of each key the last one stays, unless that removes it.
+/// Compacts the first `cleaned` records: keeps the latest per key, and drops tombstones unless `keeps_removals`.
 fn compacted(log: &[Record], cleaned: usize, keeps_removals: bool) -> Vec<Record> {
     let (old, new) = log.split_at(cleaned.min(log.len()));
     let last: HashMap<_, _> = old
@@ -26,9 +26,9 @@ fn compacted(log: &[Record], cleaned: usize, keeps_removals: bool) -> Vec<Record
 }
 
 proptest! {
-    /// After each step the registry starts anew from a log that is cleaned somehow.
+    /// After each step, the registry restarts from a randomly compacted log.
     #[test]
-    fn compaction_changes_nothing_and_no_id_is_given_twice(
+    fn compaction_preserves_state_and_ids_are_never_reused(
         steps in prop::collection::vec((0..10u8, 0..2u8, 1..5usize, 0..40usize, any::<bool>()), 1..60),
     ) {
         let (mut registry, mut input) = (Registry::default(), HashMap::new());
@@ -41,15 +41,15 @@ proptest! {
                     prop_assert_eq!(input.entry(id).or_insert(schema.clone()).clone(), schema, "the id {}", id);
                     Ok(json!(id))
                 }
-                4 => registry.bare(&format!("DELETE {path}")),
-                5 => registry.bare(&format!("DELETE {path}?permanent=true")),
-                6 => registry.bare(&format!("DELETE {path}/versions/{number}")),
-                7 => registry.bare(&format!("DELETE {path}/versions/{number}?permanent=true")),
-                8 => registry.ask(&format!("PUT /config/s{subject}"), json!({"compatibility": "FULL"})),
-                _ => registry.bare(&format!("DELETE /config/s{subject}")),
+                4 => registry.call(&format!("DELETE {path}")),
+                5 => registry.call(&format!("DELETE {path}?permanent=true")),
+                6 => registry.call(&format!("DELETE {path}/versions/{number}")),
+                7 => registry.call(&format!("DELETE {path}/versions/{number}?permanent=true")),
+                8 => registry.send(&format!("PUT /config/s{subject}"), json!({"compatibility": "FULL"})),
+                _ => registry.call(&format!("DELETE /config/s{subject}")),
             };
             prop_assert!(outcome.err().is_none_or(|code| code / 100 == 404));
-            let anew = Registry::of(compacted(&registry.log, cleaned, keeps_removals));
+            let anew = Registry::from_log(compacted(&registry.log, cleaned, keeps_removals));
             prop_assert_eq!(&anew.state, &registry.state);
             registry = anew;
         }
@@ -57,7 +57,7 @@ proptest! {
 }
 
 #[test]
-fn the_topic_of_another_registry_is_read_and_gone_on_with() {
+fn continues_from_topic_of_another_registry() {
     let log = [
         (r#"{"keytype":"NOOP","magic":0}"#, None),
         ("no JSON", Some("at all")),
@@ -84,9 +84,9 @@ fn the_topic_of_another_registry_is_read_and_gone_on_with() {
         key: key.to_owned(),
         value: value.map(str::to_owned),
     });
-    let mut registry = Registry::of(log);
-    assert_eq!(registry.bare("GET /subjects"), Ok(json!(["a"])));
-    assert_eq!(registry.bare("GET /config"), Ok(json!({"compatibilityLevel": "NONE"})));
+    let mut registry = Registry::from_log(log);
+    assert_eq!(registry.call("GET /subjects"), Ok(json!(["a"])));
+    assert_eq!(registry.call("GET /config"), Ok(json!({"compatibilityLevel": "NONE"})));
     assert_eq!(registry.register("a", json!({"schema": "\"long\""})), Ok(21));
     assert_eq!(registry.register("a", json!({"schema": "\"null\""})), Ok(23));
     let written = registry.log.last().unwrap();
@@ -97,22 +97,22 @@ fn the_topic_of_another_registry_is_read_and_gone_on_with() {
     let value = r#"{"subject":"a","version":2,"id":23,"schema":"\"null\"","deleted":false}"#;
     assert_eq!(written.value.as_deref(), Some(value));
 
-    // The first version's key is spelled otherwise than ours, and must not come back.
-    registry.bare("DELETE /subjects/a").unwrap();
-    registry.bare("DELETE /subjects/a?permanent=true").unwrap();
-    let mut anew = Registry::of(compacted(&registry.log, usize::MAX, false));
-    assert_eq!(anew.bare("GET /subjects?deleted=true"), Ok(json!([])));
+    // The first version's key is serialized differently from ours. It must stay deleted after compaction.
+    registry.call("DELETE /subjects/a").unwrap();
+    registry.call("DELETE /subjects/a?permanent=true").unwrap();
+    let mut anew = Registry::from_log(compacted(&registry.log, usize::MAX, false));
+    assert_eq!(anew.call("GET /subjects?deleted=true"), Ok(json!([])));
     assert_eq!(anew.register("a", json!({"schema": "\"int\""})), Ok(24));
 }
 
 #[test]
-fn nothing_but_its_own_record_keeps_the_highest_id() {
+fn highest_id_survives_permanent_delete_and_compaction() {
     let mut registry = Registry::default();
     registry.register("s", record(&[])).unwrap();
-    registry.bare("DELETE /subjects/s").unwrap();
-    registry.bare("DELETE /subjects/s?permanent=true").unwrap();
+    registry.call("DELETE /subjects/s").unwrap();
+    registry.call("DELETE /subjects/s?permanent=true").unwrap();
     let left = compacted(&registry.log, usize::MAX, false);
     let key = r#"{"keytype":"NOOP","subject":"weir.last.id","magic":0}"#;
     assert_eq!(Vec::from_iter(left.iter().map(|record| &record.key)), [key]);
-    assert_eq!(Registry::of(left).register("s", record(&["a"])), Ok(2));
+    assert_eq!(Registry::from_log(left).register("s", record(&["a"])), Ok(2));
 }

@@ -14,7 +14,7 @@ use crate::{Result, TableAddress};
 const SQLITE_DEFINITION: &str = "WHERE type = 'table' AND name = ? COLLATE NOCASE";
 
 /// The statements that add columns with these names and types.
-pub(super) fn addition(table: &Table, columns: &[(&str, String)]) -> String {
+pub(super) fn add_columns_sql(table: &Table, columns: &[(&str, String)]) -> String {
     let alter = format!("ALTER TABLE {} ", table.sql);
     let between = match table.dialect {
         Dialect::Sqlite => &format!("; {alter}"),
@@ -61,9 +61,9 @@ async fn widen_sqlite(
     table: &Table,
     widenings: &[Widening],
 ) -> Result<()> {
-    let name = catalog::parameter(target);
+    let name = catalog::name_param(target);
     let read = format!("SELECT sql FROM sqlite_schema {SQLITE_DEFINITION}");
-    let rows = session.ask(&read, std::slice::from_ref(&name)).await?;
+    let rows = session.query(&read, std::slice::from_ref(&name)).await?;
     let mut definition: String = rows.iter().flatten().map(Cell::text).collect();
     for Widening { at, declared, .. } in widenings {
         let (column, name) = (&table.columns[*at], table.quoted(*at));
@@ -78,11 +78,11 @@ async fn widen_sqlite(
         };
         definition.replace_range(start..start + old.len(), &format!(", {name} {declared}"));
     }
-    let version = session.ask("PRAGMA schema_version", &[]).await?;
-    let version = 1 + version.iter().flatten().map(Cell::whole).sum::<i64>();
+    let version = session.query("PRAGMA schema_version", &[]).await?;
+    let version = 1 + version.iter().flatten().map(Cell::as_int).sum::<i64>();
     session.command("PRAGMA writable_schema = ON").await?;
     let write = format!("UPDATE sqlite_schema SET sql = ? {SQLITE_DEFINITION}");
-    session.change(&write, &[Cell::Text(definition), name]).await?;
+    session.execute(&write, &[Cell::Text(definition), name]).await?;
     session
         .command(&format!(
             "PRAGMA schema_version = {version}; PRAGMA writable_schema = RESET"

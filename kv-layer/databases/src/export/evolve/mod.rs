@@ -1,9 +1,11 @@
 //! Adds and widens the columns of a table that an export has created, so that later rows fit.
 //!
-//! Values travel through `_rest`, which overrides a column: those that a cast would respell are copied there, the column is altered,
-//! and whatever in `_rest` now fits a column is moved to it. The last step also repairs rows that earlier releases left there.
+//! Values migrate through `_rest`, which overrides a column. First, values whose text a cast would change are copied
+//! there. Then the column is altered, and values in `_rest` that now fit a column are moved to it. The last step also
+//! repairs rows written by earlier releases.
 //!
-//! Invariant: each step leaves the same rows for an import. MySQL commits at every ALTER TABLE, so an export may end between them.
+//! Invariant: after every step, an import reads the same rows. MySQL commits at each ALTER TABLE, so an export can be
+//! interrupted between steps.
 
 mod alter;
 mod needs;
@@ -19,12 +21,12 @@ use crate::catalog::Table;
 use crate::dialect::Dialect;
 use crate::session::Session;
 use crate::{Error, Result, TableAddress};
-pub(super) use needs::Needs;
+pub(super) use needs::SchemaNeeds;
 
 /// How long ALTER TABLE waits for other transactions. New readers queue behind it meanwhile.
-const LOCK_SECONDS: u32 = 10;
+const LOCK_TIMEOUT_SECS: u32 = 10;
 
-/// What a sink remembers between writes.
+/// Schema evolution state that persists across a sink's writes.
 #[derive(Default)]
 pub(super) struct Evolution {
     has_read_rest: bool,
@@ -32,33 +34,34 @@ pub(super) struct Evolution {
     cannot_add: bool,
 }
 
-/// A change of the table that precedes a write.
-pub(super) struct Change {
+/// A schema change that precedes a write.
+pub(super) struct SchemaChange {
     target: TableAddress,
-    writing: WriteOptions,
-    /// Of the table as it is now.
+    options: WriteOptions,
+    /// The plan for the table's current columns.
     plan: Plan,
-    needs: Needs,
+    needs: SchemaNeeds,
 }
 
 impl Evolution {
-    /// Completes the needs of a batch with those of the stored rows. Nothing if the table can stay as it is.
+    /// Combines the column changes that the batch needs with those that the stored rows need. Returns `None` if there
+    /// are none.
     pub(super) async fn prepare(
         &mut self,
         session: &mut Session,
         target: &TableAddress,
         plan: &Plan,
-        mut needs: Needs,
-        writing: &WriteOptions,
-    ) -> Result<Option<Change>> {
+        mut needs: SchemaNeeds,
+        options: &WriteOptions,
+    ) -> Result<Option<SchemaChange>> {
         let is_first = !std::mem::replace(&mut self.has_read_rest, true);
-        let alters = |needs: &Needs| needs.widens() || (needs.adds() && !self.cannot_add);
-        if (is_first && writing.extent != Extent::Whole) || alters(&needs) {
-            rest::survey(session, plan, &mut needs).await?;
+        let alters = |needs: &SchemaNeeds| needs.widens() || (needs.adds() && !self.cannot_add);
+        if (is_first && options.extent != Extent::Whole) || alters(&needs) {
+            rest::scan(session, plan, &mut needs).await?;
         }
-        Ok((alters(&needs) || needs.promotes).then(|| Change {
+        Ok((alters(&needs) || needs.promotes).then(|| SchemaChange {
             target: target.clone(),
-            writing: writing.clone(),
+            options: options.clone(),
             plan: plan.clone(),
             needs,
         }))
@@ -68,7 +71,7 @@ impl Evolution {
     pub(super) async fn alter(
         &mut self,
         session: &mut Session,
-        change: &mut Change,
+        change: &mut SchemaChange,
         notes: &mut BTreeSet<String>,
     ) -> Result<()> {
         if change.needs.widens() {
@@ -102,11 +105,11 @@ impl Evolution {
     }
 }
 
-impl Change {
+impl SchemaChange {
     /// Moves stored values to their columns, within the write's transaction. Returns the plan for the altered table.
     pub(super) async fn finish(self, session: &mut Session) -> Result<Plan> {
         let promoted = rest::promote(session, &self.plan, &[]).await?;
-        Ok(self.plan.feeding(&promoted))
+        Ok(self.plan.also_writing(&promoted))
     }
 
     async fn widen(&mut self, session: &mut Session, notes: &mut BTreeSet<String>) -> Result<()> {
@@ -117,17 +120,17 @@ impl Change {
             Dialect::MySql => format!("SET autocommit = 0; LOCK TABLES {table} WRITE"),
             Dialect::Sqlite => "SELECT 1".to_owned(),
         };
-        session.command(&impatient(session.dialect, &lock)).await?;
+        session.command(&with_lock_timeout(session.dialect, &lock)).await?;
         check_unchanged(session, &self.target, &self.plan.table).await?;
 
-        rest::survey_numbers(session, &self.plan, &mut self.needs).await?;
+        rest::scan_numbers(session, &self.plan, &mut self.needs).await?;
         let widenings = self.needs.widenings(&self.plan);
         rest::stash(session, &self.plan, &widenings).await?;
         alter::widen(session, &self.target, &self.plan.table, &widenings).await?;
         let before = self.replan(session).await?;
         let widened: Vec<_> = widenings.iter().map(|it| it.at).collect();
         let promoted = rest::promote(session, &self.plan, &widened).await?;
-        self.plan = self.plan.clone().feeding(&promoted);
+        self.plan = self.plan.clone().also_writing(&promoted);
         if session.dialect == Dialect::MySql {
             session.command("COMMIT; UNLOCK TABLES; SET autocommit = 1").await?;
         }
@@ -145,9 +148,9 @@ impl Change {
 
     async fn add(&mut self, session: &mut Session, notes: &mut BTreeSet<String>) -> Result<()> {
         let columns: Vec<_> = self.needs.additions().collect();
-        let statements = impatient(session.dialect, &alter::addition(&self.plan.table, &columns));
+        let statements = with_lock_timeout(session.dialect, &alter::add_columns_sql(&self.plan.table, &columns));
         let added = session.command(&statements).await;
-        // Another export may have added one of them just now.
+        // A concurrent export may just have added one of these columns.
         if session.dialect == Dialect::MySql && matches!(added, Err(Error::Wrong(_))) {
             check_unchanged(session, &self.target, &self.plan.table).await?;
         }
@@ -158,14 +161,14 @@ impl Change {
         if !self.plan.table.columns.starts_with(&before.columns) {
             return Err(Error::Overtaken);
         }
-        self.plan = self.plan.clone().feeding(&names);
+        self.plan = self.plan.clone().also_writing(&names);
         Ok(())
     }
 
     /// Describes the altered table. Returns the previous description.
     async fn replan(&mut self, session: &mut Session) -> Result<Table> {
         let table = Table::describe(session, &self.target).await?.ok_or(Error::Overtaken)?;
-        let plan = Plan::new(table, &self.writing)?.feeding(&self.plan.fed_names());
+        let plan = Plan::new(table, &self.options)?.also_writing(&self.plan.written_names());
         Ok(std::mem::replace(&mut self.plan, plan).table)
     }
 }
@@ -179,12 +182,14 @@ pub(super) async fn check_unchanged(session: &mut Session, target: &TableAddress
 }
 
 /// Limits how long statements wait for a table lock.
-fn impatient(dialect: Dialect, sql: &str) -> String {
+fn with_lock_timeout(dialect: Dialect, sql: &str) -> String {
     match dialect {
         Dialect::Postgres => {
-            format!("SET LOCAL lock_timeout = '{LOCK_SECONDS}s'; {sql}; SET LOCAL lock_timeout = DEFAULT")
+            format!("SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECS}s'; {sql}; SET LOCAL lock_timeout = DEFAULT")
         }
-        Dialect::MySql => format!("SET lock_wait_timeout = {LOCK_SECONDS}; {sql}; SET lock_wait_timeout = DEFAULT"),
+        Dialect::MySql => {
+            format!("SET lock_wait_timeout = {LOCK_TIMEOUT_SECS}; {sql}; SET lock_wait_timeout = DEFAULT")
+        }
         Dialect::Sqlite => sql.to_owned(),
     }
 }

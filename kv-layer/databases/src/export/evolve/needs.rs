@@ -1,4 +1,4 @@
-//! Decides which columns to add or widen, and to which types. Pure but for reading the rows.
+//! Decides which columns to add or widen, and to which types. Does no I/O except reading the spooled rows.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use crate::column_type::{Kind, TIME_DIGITS};
 use crate::dialect::Dialect;
 use crate::export::plan::Plan;
 use crate::export::statement::joined;
-use crate::export::survey::{InferredType, MYSQL_EXACT_JSON, Survey};
+use crate::export::survey::{InferredType, MYSQL_EXACT_JSON, NewColumns};
 use crate::value::{Cell, Fit, Loss, to_json};
 
-/// What the values of some rows need from a table.
-pub(in crate::export) struct Needs {
-    new: Survey,
+/// The column additions and widenings that a set of rows requires.
+pub(in crate::export) struct SchemaNeeds {
+    new: NewColumns,
     /// For each column, the common type of its numbers and of the values that do not fit it.
     types: Vec<InferredType>,
     /// For each column that is too narrow, the first value that does not fit, quoted.
-    misfits: BTreeMap<usize, String>,
+    too_narrow: BTreeMap<usize, String>,
     /// Whether `_rest` has values that belong in an existing column.
     pub(super) promotes: bool,
 }
@@ -29,40 +29,40 @@ pub(super) struct Widening {
     pub(super) at: usize,
     pub(super) kind: Kind,
     pub(super) declared: String,
-    /// Whether the database's cast may spell a stored value differently than its row does.
-    pub(super) respells: bool,
+    /// Whether the database's cast may change a stored value's textual form.
+    pub(super) reformats: bool,
 }
 
-impl Needs {
-    /// Nothing unless an export has created the table.
+impl SchemaNeeds {
+    /// Returns `None` unless an export created the table.
     pub(in crate::export) fn of(plan: &Plan, rows: &mut Rows) -> Result<Option<Self>> {
         let columns = &plan.table.columns;
-        let is_plain = |at: &usize| matches!(columns[*at].kind, Kind::Whole | Kind::Text | Kind::Bytes);
+        let is_plain = |at: &usize| matches!(columns[*at].kind, Kind::Integer | Kind::Text | Kind::Bytes);
         if !plan.table.is_managed() || !plan.has_fields() || !plan.key.iter().all(is_plain) {
             return Ok(None);
         }
-        let mut needs = Needs {
-            new: Survey::new(plan.table.dialect, columns),
-            types: vec![InferredType::Nothing; columns.len()],
-            misfits: BTreeMap::new(),
+        let mut needs = SchemaNeeds {
+            new: NewColumns::new(plan.table.dialect, columns),
+            types: vec![InferredType::Unknown; columns.len()],
+            too_narrow: BTreeMap::new(),
             promotes: false,
         };
         rows.each(|row| {
             Field::all(row.value)
                 .iter()
                 .flatten()
-                .for_each(|field| needs.note(plan, field));
+                .for_each(|field| needs.observe(plan, field));
             Ok(())
         })?;
         Ok(Some(needs))
     }
 
-    pub(super) fn note(&mut self, plan: &Plan, field: &Field<'_>) {
+    pub(super) fn observe(&mut self, plan: &Plan, field: &Field<'_>) {
         let Some(name) = field.name().filter(|_| field.value != "null") else {
             return;
         };
-        let Some(at) = plan.place(&name) else {
-            return self.new.note(field);
+        let Some(at) = plan.column_index(&name) else {
+            return self.new.observe(field);
         };
         let column = &plan.table.columns[at];
         if !is_managed(plan, at)
@@ -73,18 +73,18 @@ impl Needs {
         }
         let (fit, loss) = plan.fit_with_loss(field.value, at);
         if is_too_narrow(column, field.value, &fit, loss) {
-            self.misfits
+            self.too_narrow
                 .entry(at)
                 .or_insert_with(|| quoted(field.value).to_string());
-            self.types[at] = self.types[at].and(InferredType::of(field.value));
+            self.types[at] = self.types[at].merge(InferredType::of(field.value));
         } else if let Some(cell) = fit.cell().filter(|_| column.kind.is_number()) {
-            self.note_number(at, &cell, column.kind);
+            self.observe_number(at, &cell, column.kind);
         }
     }
 
-    /// Notes a value that a numeric column holds or is going to hold.
-    pub(super) fn note_number(&mut self, at: usize, cell: &Cell, kind: Kind) {
-        self.types[at] = self.types[at].and(InferredType::of(&to_json(cell, kind)));
+    /// Records a value that a numeric column holds or will hold.
+    pub(super) fn observe_number(&mut self, at: usize, cell: &Cell, kind: Kind) {
+        self.types[at] = self.types[at].merge(InferredType::of(&to_json(cell, kind)));
     }
 
     pub(super) fn adds(&self) -> bool {
@@ -92,11 +92,11 @@ impl Needs {
     }
 
     pub(super) fn widens(&self) -> bool {
-        !self.misfits.is_empty()
+        !self.too_narrow.is_empty()
     }
 
     pub(super) fn narrow_columns(&self) -> Vec<usize> {
-        self.misfits.keys().copied().collect()
+        self.too_narrow.keys().copied().collect()
     }
 
     /// The name and the type of each new column.
@@ -104,29 +104,29 @@ impl Needs {
         self.new.columns()
     }
 
-    /// Valid after the stored numbers of the narrow columns have been noted.
+    /// Call only after the stored numbers of the narrow columns have been observed.
     pub(super) fn widenings(&self, plan: &Plan) -> Vec<Widening> {
         let dialect = plan.table.dialect;
         let widening = |at: &usize| {
             let old = plan.table.columns[*at].kind;
-            let kind = wider(old, self.types[*at], dialect);
+            let kind = wider_kind(old, self.types[*at], dialect);
             let declared = match (kind, dialect) {
                 // MySQL cannot cast a number to JSON in ALTER TABLE, and its JSON rounds.
                 (Kind::Json, Dialect::MySql) => MYSQL_EXACT_JSON.to_owned(),
                 _ => dialect.type_of(kind),
             };
-            let respells = !kind.is_number() && old != Kind::Json;
+            let reformats = !kind.is_number() && old != Kind::Json;
             Widening {
                 at: *at,
                 kind,
                 declared,
-                respells,
+                reformats,
             }
         };
-        self.misfits.keys().map(widening).collect()
+        self.too_narrow.keys().map(widening).collect()
     }
 
-    /// For a message.
+    /// Describes the columns that are too narrow, for an error message.
     pub(super) fn reasons(&self, plan: &Plan) -> String {
         let reason = |(at, value): (&usize, &String)| {
             let column = &plan.table.columns[*at];
@@ -136,7 +136,7 @@ impl Needs {
                 column.declared
             )
         };
-        joined(self.misfits.iter().map(reason), ", ")
+        joined(self.too_narrow.iter().map(reason), ", ")
     }
 }
 
@@ -166,8 +166,8 @@ pub(super) fn is_managed(plan: &Plan, at: usize) -> bool {
         ],
     };
     let is_created = match (column.kind, dialect) {
-        (Kind::Instant(_) | Kind::Local(_), Dialect::Postgres) => declared.starts_with("timestamp("),
-        (Kind::Instant(_) | Kind::Local(_), _) => declared.starts_with("datetime"),
+        (Kind::TimestampTz(_) | Kind::Timestamp(_), Dialect::Postgres) => declared.starts_with("timestamp("),
+        (Kind::TimestampTz(_) | Kind::Timestamp(_), _) => declared.starts_with("datetime"),
         (Kind::Decimal { .. }, Dialect::MySql) => declared.starts_with("decimal(65,"),
         _ => created.contains(&declared.as_str()),
     };
@@ -180,15 +180,16 @@ fn is_too_narrow(column: &Column, json: &str, fit: &Fit, loss: Loss) -> bool {
     match column.kind {
         Kind::Json => loss != Loss::None,
         // No timestamp type has more digits. The user is warned, and `_rest` keeps them.
-        Kind::Instant(TIME_DIGITS) | Kind::Local(TIME_DIGITS) => *fit == Fit::No,
+        Kind::TimestampTz(TIME_DIGITS) | Kind::Timestamp(TIME_DIGITS) => *fit == Fit::No,
         kind => is_changed || (kind == Kind::Bool) != matches!(json, "true" | "false"),
     }
 }
 
-/// The type for a column's old values and these. Numbers become exact decimals where the database has them.
-fn wider(old: Kind, needed: InferredType, dialect: Dialect) -> Kind {
+/// Returns a type that holds both the column's existing values and the new ones. Numbers become exact decimals if the
+/// database supports them.
+fn wider_kind(old: Kind, needed: InferredType, dialect: Dialect) -> Kind {
     let InferredType::Numbers(numbers) = needed else {
-        return match InferredType::Other(old).and(needed).kind() {
+        return match InferredType::Other(old).merge(needed).kind() {
             kind if kind == old || old.is_number() => Kind::Json,
             kind => kind,
         };
@@ -198,10 +199,10 @@ fn wider(old: Kind, needed: InferredType, dialect: Dialect) -> Kind {
     match Kind::of(&dialect.type_of(decimal), dialect) {
         _ if !old.is_number() => Kind::Json,
         Kind::Decimal {
-            whole: most_whole,
-            scale: most_scale,
-        } if whole <= most_whole && scale <= most_scale => decimal,
-        _ if numbers.are_floats => Kind::Float,
+            whole: max_whole,
+            scale: max_scale,
+        } if whole <= max_whole && scale <= max_scale => decimal,
+        _ if numbers.all_fit_float => Kind::Float,
         _ => Kind::Json,
     }
 }

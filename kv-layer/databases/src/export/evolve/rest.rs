@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use files::Field;
 use files::columns::REST;
 
-use super::needs::{Needs, Widening, is_managed};
+use super::needs::{SchemaNeeds, Widening, is_managed};
 use crate::Result;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::export::plan::Plan;
 use crate::export::statement::{Group, joined};
 use crate::export::update::{Assign, update};
-use crate::import::selected;
+use crate::import::select_expr;
 use crate::session::Session;
 use crate::value::number::Digits;
 use crate::value::{Cell, Fit, json_text, to_json};
@@ -23,55 +23,59 @@ const PAGE_ROWS: usize = 500;
 /// New cells for some columns of a stored row.
 type Edit = BTreeMap<usize, Cell>;
 
-/// Notes the values in `_rest`.
-pub(super) async fn survey(session: &mut Session, plan: &Plan, needs: &mut Needs) -> Result<()> {
-    let rest = plan.table.named(REST, "fields")?;
+/// Scans the values stored in `_rest`, and adds their requirements to `needs`.
+pub(super) async fn scan(session: &mut Session, plan: &Plan, needs: &mut SchemaNeeds) -> Result<()> {
+    let rest = plan.table.require_column(REST, "fields")?;
     let sql = format!(
         "{} WHERE {} IS NOT NULL",
-        select(plan, &all(plan)),
+        select(plan, &all_columns(plan)),
         plan.table.quoted(rest)
     );
-    let mut take = |row: Vec<Cell>| {
-        fields(&row[rest]).iter().for_each(|field| needs.note(plan, field));
+    let mut visit = |row: Vec<Cell>| {
+        fields(&row[rest]).iter().for_each(|field| needs.observe(plan, field));
         needs.promotes |= !promotion(plan, &row, rest, &[]).is_empty();
         Ok(())
     };
-    session.each(&sql, &[], &are_bytes(plan), &mut take).await
+    session.for_each_row(&sql, &[], &binary_mask(plan), &mut visit).await
 }
 
-/// Notes the numbers in the columns that are too narrow: their next type must hold these too.
-pub(super) async fn survey_numbers(session: &mut Session, plan: &Plan, needs: &mut Needs) -> Result<()> {
+/// Scans the numbers stored in the columns that are too narrow, because the new type must hold them too.
+pub(super) async fn scan_numbers(session: &mut Session, plan: &Plan, needs: &mut SchemaNeeds) -> Result<()> {
     let mut columns = needs.narrow_columns();
     columns.retain(|at| plan.table.columns[*at].kind.is_number());
     if columns.is_empty() {
         return Ok(());
     }
-    let mut take = |row: Vec<Cell>| {
+    let mut visit = |row: Vec<Cell>| {
         for (at, cell) in columns.iter().zip(&row) {
-            needs.note_number(*at, cell, plan.table.columns[*at].kind);
+            needs.observe_number(*at, cell, plan.table.columns[*at].kind);
         }
         Ok(())
     };
-    session.each(&select(plan, &columns), &[], &[], &mut take).await
+    session
+        .for_each_row(&select(plan, &columns), &[], &[], &mut visit)
+        .await
 }
 
-/// Copies the values that a widening would respell to `_rest`, unless it has their exact form already.
+/// Copies values that widening would reformat to `_rest`, unless it already has them.
 pub(super) async fn stash(session: &mut Session, plan: &Plan, widenings: &[Widening]) -> Result<()> {
-    let (table, rest) = (&plan.table, plan.table.named(REST, "fields")?);
+    let (table, rest) = (&plan.table, plan.table.require_column(REST, "fields")?);
     // PostgreSQL does not always print a float with the fewest digits: 1e23 is 9.999999999999999e+22.
     let is_misprinted = |at: usize| table.dialect == Dialect::Postgres && table.columns[at].kind == Kind::Float;
     let widenings: Vec<_> = widenings
         .iter()
-        .filter(|it| it.respells || is_misprinted(it.at))
+        .filter(|it| it.reformats || is_misprinted(it.at))
         .collect();
     let edit = |row: &[Cell]| {
         let mut fields = fields(&row[rest]);
         let copies = widenings.iter().filter(|it| row[it.at] != Cell::Null).filter_map(|it| {
             let column = &table.columns[it.at];
             let json = to_json(&row[it.at], column.kind);
-            let json = match (json.parse::<f64>(), Digits::of(&json)) {
-                (Ok(float), Some(digits)) if is_misprinted(it.at) && !digits.is(float) => format!("{float:e}"),
-                _ if it.respells => json,
+            let json = match (json.parse::<f64>(), Digits::parse(&json)) {
+                (Ok(float), Some(digits)) if is_misprinted(it.at) && !digits.matches_float(float) => {
+                    format!("{float:e}")
+                }
+                _ if it.reformats => json,
                 _ => return None,
             };
             let is_there = fields
@@ -90,18 +94,18 @@ pub(super) async fn stash(session: &mut Session, plan: &Plan, widenings: &[Widen
 
 /// Moves values from `_rest` to their columns. Returns the names of the columns that it has written.
 pub(super) async fn promote(session: &mut Session, plan: &Plan, widened: &[usize]) -> Result<BTreeSet<String>> {
-    let rest = plan.table.named(REST, "fields")?;
+    let rest = plan.table.require_column(REST, "fields")?;
     rewrite(session, plan, &[rest], &|row| promotion(plan, row, rest, widened)).await
 }
 
-/// A value that fits exactly is in `_rest` only because the column has changed since. Any other stays there, and is copied to a
-/// column that is empty or was widened just now.
+/// Moves a value from `_rest` to its column if it now fits exactly. A value that fits approximately stays in `_rest`,
+/// and is also copied to the column if that is NULL or was just widened.
 fn promotion(plan: &Plan, row: &[Cell], rest: usize, widened: &[usize]) -> Edit {
     let (mut edit, mut kept) = (Edit::new(), Vec::new());
     for field in fields(&row[rest]) {
         let at = field
             .name()
-            .and_then(|name| plan.place(&name))
+            .and_then(|name| plan.column_index(&name))
             .filter(|at| is_managed(plan, *at));
         match at.map(|at| (at, plan.fit_with_loss(field.value, at).0)) {
             Some((at, Fit::Exact(cell))) => _ = edit.insert(at, cell),
@@ -125,7 +129,8 @@ fn promotion(plan: &Plan, row: &[Cell], rest: usize, widened: &[usize]) -> Edit 
     edit
 }
 
-/// Edits the rows that have a value in one of these columns, in pages by key. Returns the names of the columns that it has written.
+/// Edits the rows in which any of the `any_of` columns is not NULL, paging by key. Returns the names of the columns
+/// written.
 async fn rewrite(
     session: &mut Session,
     plan: &Plan,
@@ -138,7 +143,7 @@ async fn rewrite(
         plan.key.iter().map(|at| format!("{}.{}", table.sql, table.quoted(*at))),
         ", ",
     );
-    let marks = table.dialect.numbered(&vec!["?"; plan.key.len()].join(", "));
+    let params = table.dialect.placeholders(&vec!["?"; plan.key.len()].join(", "));
     let filter = joined(
         any_of.iter().map(|at| format!("{} IS NOT NULL", table.quoted(*at))),
         " OR ",
@@ -148,19 +153,19 @@ async fn rewrite(
     } else {
         " FOR UPDATE"
     };
-    let (select, are_bytes) = (select(plan, &all(plan)), are_bytes(plan));
+    let (select, are_bytes) = (select(plan, &all_columns(plan)), binary_mask(plan));
     let mut has_more = !any_of.is_empty();
     while has_more {
         let after = if last.is_empty() {
             String::new()
         } else {
-            format!(" AND ({key}) > ({marks})")
+            format!(" AND ({key}) > ({params})")
         };
         let sql = format!("{select} WHERE ({filter}){after} ORDER BY {key} LIMIT {PAGE_ROWS}{lock}");
         let (from, mut count, mut groups) = (last.clone(), 0, BTreeMap::<Vec<usize>, Vec<Cell>>::new());
-        let mut take = |row: Vec<Cell>| {
+        let mut visit = |row: Vec<Cell>| {
             let part = |at: &usize| match table.columns[*at].kind {
-                Kind::Whole => Cell::Whole(row[*at].whole()),
+                Kind::Integer => Cell::Int(row[*at].as_int()),
                 _ => row[*at].clone(),
             };
             (last, count) = (plan.key.iter().map(part).collect(), count + 1);
@@ -173,7 +178,7 @@ async fn rewrite(
             }
             Ok(())
         };
-        session.each(&sql, &from, &are_bytes, &mut take).await?;
+        session.for_each_row(&sql, &from, &are_bytes, &mut visit).await?;
         for (columns, cells) in groups {
             written.extend(columns.iter().map(|at| table.columns[*at].name.clone()));
             let skipped = update(session, plan, &Group { columns, cells }, Assign::Named).await?;
@@ -187,15 +192,15 @@ async fn rewrite(
 }
 
 fn select(plan: &Plan, columns: &[usize]) -> String {
-    let columns = columns.iter().map(|at| selected(&plan.table, *at));
+    let columns = columns.iter().map(|at| select_expr(&plan.table, *at));
     format!("SELECT {} FROM {}", joined(columns, ", "), plan.table.sql)
 }
 
-fn all(plan: &Plan) -> Vec<usize> {
+fn all_columns(plan: &Plan) -> Vec<usize> {
     (0..plan.table.columns.len()).collect()
 }
 
-fn are_bytes(plan: &Plan) -> Vec<bool> {
+fn binary_mask(plan: &Plan) -> Vec<bool> {
     plan.table.columns.iter().map(|it| it.kind == Kind::Bytes).collect()
 }
 

@@ -13,7 +13,7 @@ fn history(base: &Metadata, schemas: &[Columns<'_>]) -> Metadata {
     let mut metadata = base.clone();
     metadata.schemas.clear();
     for (columns, schema_id) in schemas.iter().zip(0..) {
-        let mut fields = Schema::first().as_array().unwrap().clone();
+        let mut fields = Schema::builtin().as_array().unwrap().clone();
         for (id, name) in *columns {
             fields.push(json!({"id": id, "name": name, "required": false, "type": "string"}));
             metadata.last_column_id = metadata.last_column_id.max(*id);
@@ -28,10 +28,10 @@ fn history(base: &Metadata, schemas: &[Columns<'_>]) -> Metadata {
 
 /// The schema updates for a catalog.
 fn updates(ours: &[Columns<'_>], theirs: &[Columns<'_>]) -> Result<Vec<Value>> {
-    let mut table = at_once(Table::open(place(Arc::new(InMemory::new())), NonZeroUsize::MIN));
+    let mut table = run_now(Table::open(location(Arc::new(InMemory::new())), NonZeroUsize::MIN));
     let copy = json!(history(&table.metadata, theirs));
     table.metadata = history(&table.metadata, ours);
-    let request = table.changes_of(copy.clone())?.unwrap();
+    let request = table.catalog_update(copy.clone())?.unwrap();
     let requirement = json!({"type": "assert-current-schema-id", "current-schema-id": copy["current-schema-id"]});
     assert!(request["requirements"].as_array().unwrap().contains(&requirement));
     let all = request["updates"].as_array().unwrap().iter();

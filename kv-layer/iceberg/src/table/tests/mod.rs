@@ -1,4 +1,4 @@
-//! Writers that take turns, stand still and are killed, at each step of a store.
+//! Simulates concurrent writers that are interleaved, paused and killed at every object store operation.
 //!
 //! `WEIR_SEEDS=1000` runs more seeds, `WEIR_SEED=7` one.
 
@@ -19,24 +19,24 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 
-/// The offsets of the log. A commit takes one.
+/// The log's end offset. Each commit appends one record.
 const END: i64 = 24;
 
-fn place(store: Arc<dyn ObjectStore>) -> Location {
+fn location(store: Arc<dyn ObjectStore>) -> Location {
     let mut place = Location::named("/lake/events").unwrap();
     place.store = store;
     place
 }
 
-fn at_once<T>(work: impl Future<Output = Result<T>>) -> T {
+fn run_now<T>(work: impl Future<Output = Result<T>>) -> T {
     work.now_or_never().unwrap().unwrap()
 }
 
-/// What an appender does. A file has only its offset.
+/// Mimics an appender. Each data file contains only its offset.
 async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
     loop {
         let mut table = Table::open(place.clone(), keep).await?;
-        table.announce().await?;
+        table.update_hint().await?;
         let mut next = table.checkpoint()?.map_or(0, |it| it.offsets[0]);
         loop {
             if next == END {
@@ -46,8 +46,8 @@ async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
                 bytes: next.to_string().into(),
                 records: 1,
                 statistics: Vec::new(),
-                misfits: 0,
-                opaque: 0,
+                rows_with_rest: 0,
+                opaque_rows: 0,
             };
             next += 1;
             let checkpoint = Checkpoint {
@@ -64,8 +64,8 @@ async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
             if !table.commit(&commit).await? {
                 break;
             }
-            table.announce().await?;
-            table.tidy().await?;
+            table.update_hint().await?;
+            table.clean_up().await?;
         }
     }
 }
@@ -82,7 +82,7 @@ async fn offsets(table: &Table, snapshot: &Snapshot) -> Result<Vec<i64>> {
             let Value::String(path) = &file[1].1 else {
                 panic!("no path")
             };
-            let rows = table.place.store.get(&table.path(DATA, names::last_part(path))).await?;
+            let rows = table.root.store.get(&table.path(DATA, names::file_name(path))).await?;
             found.push(str::from_utf8(&rows.bytes().await?).unwrap().parse().unwrap());
         }
     }
@@ -90,28 +90,31 @@ async fn offsets(table: &Table, snapshot: &Snapshot) -> Result<Vec<i64>> {
     Ok(found)
 }
 
-/// Each snapshot of the newest version has the offsets that it names, once.
+/// Checks that each snapshot of the latest version has every offset below its checkpoint exactly once.
 fn check(place: &Location, keep: NonZeroUsize) -> Table {
-    let table = at_once(Table::open(place.clone(), keep));
+    let table = run_now(Table::open(place.clone(), keep));
     for snapshot in &table.metadata.snapshots {
-        let end = Checkpoint::of(&snapshot.summary).unwrap().unwrap().offsets[0];
-        assert_eq!(at_once(offsets(&table, snapshot)), Vec::from_iter(0..end));
+        let end = Checkpoint::from_properties(&snapshot.summary).unwrap().unwrap().offsets[0];
+        assert_eq!(run_now(offsets(&table, snapshot)), Vec::from_iter(0..end));
     }
     table
 }
 
-fn play(seed: u64) {
+fn simulate(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let (memory, keep) = (
         Arc::new(InMemory::new()),
         NonZeroUsize::new(random.random_range(1..4)).unwrap(),
     );
-    let (plain, in_turns) = (place(memory.clone()), place(Arc::new(store::InTurns(memory))));
+    let (plain, in_turns) = (
+        location(memory.clone()),
+        location(Arc::new(store::YieldingStore(memory))),
+    );
     let start = || Box::pin(write(in_turns.clone(), keep)) as Pin<Box<dyn Future<Output = Result<()>>>>;
     let (mut writers, mut seen) = (vec![start(), start(), start()], (0, None));
     while !writers.is_empty() {
         let who = random.random_range(0..writers.len());
-        // In a long turn the others fall behind by more than is kept.
+        // Occasionally run one writer for so long that the others' base versions are deleted.
         let longest = if random.random_ratio(1, 10) { 200 } else { 12 };
         let mut steps = 0..random.random_range(1..longest);
         match steps.find_map(
@@ -126,7 +129,7 @@ fn play(seed: u64) {
             None if random.random_ratio(1, 15) => writers[who] = start(),
             None => {}
         }
-        let table = at_once(Table::open(plain.clone(), keep));
+        let table = run_now(Table::open(plain.clone(), keep));
         let newest = (table.version, table.metadata.current().map(|it| it.snapshot_id));
         if newest != seen {
             assert!(newest.0 > seen.0, "a version was replaced or taken back");
@@ -139,27 +142,27 @@ fn play(seed: u64) {
         (table.version, table.metadata.snapshots.len()),
         (END as u64, keep.get())
     );
-    assert_eq!(at_once(table.get(HINT)), END.to_string());
-    at_once(table.tidy());
+    assert_eq!(run_now(table.get(HINT)), END.to_string());
+    run_now(table.clean_up());
     // Versions, lists, the hint, and manifests.
-    assert!(at_once(table.metadata_files()).len() <= 2 * keep.get() + 2 + 6);
+    assert!(run_now(table.metadata_files()).len() <= 2 * keep.get() + 2 + 6);
 }
 
 #[test]
-fn each_record_is_in_the_table_once() {
+fn concurrent_writers_commit_each_record_exactly_once() {
     let number = |name: &str| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
     let seeds = number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(2), |one| one..one + 1);
     for seed in seeds {
         println!("WEIR_SEED={seed}");
-        play(seed);
+        simulate(seed);
     }
 }
 
 #[test]
-fn a_writer_that_stood_still_does_not_count_a_version_that_was_deleted() {
-    let (place, keep) = (place(Arc::new(InMemory::new())), NonZeroUsize::MIN);
-    let mut late = at_once(Table::open(place.clone(), keep));
-    at_once(write(place.clone(), keep));
+fn stale_writer_cannot_commit_by_recreating_deleted_version() {
+    let (place, keep) = (location(Arc::new(InMemory::new())), NonZeroUsize::MIN);
+    let mut late = run_now(Table::open(place.clone(), keep));
+    run_now(write(place.clone(), keep));
     let schema = late.schema().unwrap();
     let commit = Commit {
         schema: &schema,
@@ -167,14 +170,14 @@ fn a_writer_that_stood_still_does_not_count_a_version_that_was_deleted() {
         checkpoint: &check(&place, keep).checkpoint().unwrap().unwrap(),
         now_ms: 0,
     };
-    assert!(!at_once(late.commit(&commit)));
-    // As if its listing had missed the later ones.
-    at_once(late.tidy());
+    assert!(!run_now(late.commit(&commit)));
+    // Clean up as if the stale writer's listing had missed the later versions.
+    run_now(late.clean_up());
     assert_eq!(check(&place, keep).version, END as u64);
 }
 
 #[test]
-fn a_year_of_commits_has_few_manifests() {
+fn manifest_merging_keeps_count_low_over_a_year() {
     let (mut manifests, mut written, commits) = (Vec::new(), 0, 365 * 24);
     for _ in 0..commits {
         let existing: i32 = manifest_list::take_merged(&mut manifests)

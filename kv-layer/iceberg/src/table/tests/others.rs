@@ -1,15 +1,15 @@
-//! What other programs have done to a table.
+//! Interaction with changes that other programs make to a table.
 
 use super::*;
 
-fn written() -> Table {
-    let (place, keep) = (place(Arc::new(InMemory::new())), NonZeroUsize::MIN);
-    at_once(write(place.clone(), keep));
+fn populated_table() -> Table {
+    let (place, keep) = (location(Arc::new(InMemory::new())), NonZeroUsize::MIN);
+    run_now(write(place.clone(), keep));
     check(&place, keep)
 }
 
-/// A snapshot on top of the current one that says nothing of offsets.
-fn foreign(table: &Table) -> Snapshot {
+/// A child of the current snapshot without a checkpoint.
+fn foreign_snapshot(table: &Table) -> Snapshot {
     let current = table.metadata.current().unwrap().clone();
     Snapshot {
         snapshot_id: 7,
@@ -21,32 +21,32 @@ fn foreign(table: &Table) -> Snapshot {
 }
 
 #[test]
-fn only_our_own_files_are_swept_and_only_where_the_table_lets_them_go() {
-    let mut table = written();
+fn cleanup_deletes_only_own_files_and_honors_gc_enabled() {
+    let mut table = populated_table();
     let lost = Attempt {
         version: table.version,
         id: Uuid::nil(),
     };
-    let files = [lost.file(names::LIST), lost.file("list.avro.bak")];
+    let files = [lost.file(names::LIST_EXT), lost.file("list.avro.bak")];
     for name in &files {
-        at_once(table.put(METADATA, name, Bytes::new()));
+        run_now(table.put(METADATA, name, Bytes::new()));
     }
     for (enabled, left) in [("false", [true, true]), ("true", [false, true])] {
         table
             .metadata
             .properties
             .insert(metadata::GC_ENABLED.to_owned(), enabled.to_owned());
-        at_once(table.tidy());
-        let all = at_once(table.metadata_files());
+        run_now(table.clean_up());
+        let all = run_now(table.metadata_files());
         assert_eq!(files.each_ref().map(|it| all.contains(it)), left);
     }
 }
 
 #[test]
-fn a_rollback_to_a_snapshot_of_others_goes_back_to_its_offsets() {
-    let mut table = written();
+fn rollback_to_foreign_snapshot_restores_its_offsets() {
+    let mut table = populated_table();
     let before = table.checkpoint().unwrap().unwrap();
-    table.metadata.add(foreign(&table), &before);
+    table.metadata.add(foreign_snapshot(&table), &before);
     table.keep = NonZeroUsize::new(2).unwrap();
     let schema = table.schema().unwrap();
     let commit = Commit {
@@ -58,7 +58,7 @@ fn a_rollback_to_a_snapshot_of_others_goes_back_to_its_offsets() {
         },
         now_ms: 0,
     };
-    assert!(at_once(table.commit(&commit)));
+    assert!(run_now(table.commit(&commit)));
     let mut rolled_back = json!(table.metadata);
     rolled_back["current-snapshot-id"] = json!(7);
     table.metadata = serde_json::from_value(rolled_back).unwrap();
@@ -66,12 +66,12 @@ fn a_rollback_to_a_snapshot_of_others_goes_back_to_its_offsets() {
 }
 
 #[test]
-fn a_catalog_loses_no_tag_and_no_branch_unsaid() {
-    let table = written();
+fn catalog_update_fails_rather_than_losing_tag_or_branch() {
+    let table = populated_table();
     let tagged = |id: i64| {
         let mut copy = json!(table.metadata);
         copy["refs"]["audit"] = json!({"type": "tag", "snapshot-id": id});
-        table.changes_of(copy)
+        table.catalog_update(copy)
     };
     assert!(tagged(table.metadata.current().unwrap().snapshot_id).is_ok());
     assert!(tagged(7).unwrap_err().to_string().contains("\"audit\""));
@@ -80,8 +80,8 @@ fn a_catalog_loses_no_tag_and_no_branch_unsaid() {
     copy.last_sequence_number += 1;
     copy.snapshots.push(Snapshot {
         manifest_list: "snap-7.avro".to_owned(),
-        ..foreign(&table)
+        ..foreign_snapshot(&table)
     });
-    let refusal = table.changes_of(json!(copy)).unwrap_err().to_string();
+    let refusal = table.catalog_update(json!(copy)).unwrap_err().to_string();
     assert!(refusal.starts_with("another writer has committed"));
 }

@@ -1,4 +1,4 @@
-//! A store in memory that lets others have a turn before and after all that it does.
+//! An in-memory object store that yields before and after operations, so that writers can be interleaved.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use objects::object_store::{
 };
 
 #[derive(Debug)]
-pub(super) struct InTurns(pub(super) Arc<InMemory>);
+pub(super) struct YieldingStore(pub(super) Arc<InMemory>);
 
-async fn turn() {
+async fn yield_once() {
     let mut has_waited = false;
     std::future::poll_fn(|_| match std::mem::replace(&mut has_waited, true) {
         true => Poll::Ready(()),
@@ -24,23 +24,23 @@ async fn turn() {
     .await;
 }
 
-async fn in_turn<T>(work: impl Future<Output = T>) -> T {
-    turn().await;
+async fn with_yields<T>(work: impl Future<Output = T>) -> T {
+    yield_once().await;
     let done = work.await;
-    turn().await;
+    yield_once().await;
     done
 }
 
-impl fmt::Display for InTurns {
+impl fmt::Display for YieldingStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
 #[async_trait::async_trait]
-impl ObjectStore for InTurns {
+impl ObjectStore for YieldingStore {
     async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        in_turn(self.0.put_opts(path, payload, options)).await
+        with_yields(self.0.put_opts(path, payload, options)).await
     }
 
     async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
@@ -48,11 +48,11 @@ impl ObjectStore for InTurns {
     }
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
-        in_turn(self.0.get_opts(path, options)).await
+        with_yields(self.0.get_opts(path, options)).await
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        let after_a_turn = futures_util::StreamExt::then(paths, async |path| in_turn(async { path }).await);
+        let after_a_turn = futures_util::StreamExt::then(paths, async |path| with_yields(async { path }).await);
         self.0.delete_stream(Box::pin(after_a_turn))
     }
 
@@ -61,7 +61,7 @@ impl ObjectStore for InTurns {
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        in_turn(self.0.list_with_delimiter(prefix)).await
+        with_yields(self.0.list_with_delimiter(prefix)).await
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
