@@ -1,4 +1,4 @@
-//! Admin calls on topics, configs and groups, as far as the client has them.
+//! The admin calls that the client supports, on topics, configs and groups.
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub fn value(configs: &ConfigResource, name: &str) -> Option<String> {
     configs.get(name).and_then(|entry| entry.value.clone())
 }
 
-/// By count, by assignment, with configs; validating creates nothing.
+/// Creates topics by partition count, by replica assignment and with configs. `validate_only` creates nothing.
 fn create_topics(cluster: &Cluster) -> Outcome {
     let [counted, assigned, validated] =
         ["counted", "assigned", "validated"].map(|w| cluster.name(&format!("create-{w}")));
@@ -86,7 +86,7 @@ fn create_topics(cluster: &Cluster) -> Outcome {
     Ok("3 topics".into())
 }
 
-/// A topic made again under the same name is empty.
+/// A topic recreated under the same name is empty.
 fn delete_topics(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("delete", 2, &[])?;
     cluster.send(&topic, &samples(2, 50, 1), &[])?;
@@ -106,7 +106,7 @@ fn delete_topics(cluster: &Cluster) -> Outcome {
     cluster.round_trip(&topic, &samples(1, 40, 2), &[])
 }
 
-/// Gives a topic so many partitions.
+/// Increases a topic's partition count to `count`.
 pub fn grow(cluster: &Cluster, topic: &str, count: usize) -> Result<(), RDKafkaErrorCode> {
     let (wanted, options) = (NewPartitions::new(topic, count), AdminOptions::new());
     administer(|| cluster.admin.create_partitions([&wanted], &options))
@@ -191,7 +191,7 @@ fn describe_broker(cluster: &Cluster) -> Outcome {
     Ok(format!("{} settings", found.entries.len()))
 }
 
-/// Sets these; all others go back to their defaults (the client has no incremental call).
+/// Sets these configs and resets all others to their defaults, because the client has no IncrementalAlterConfigs.
 pub fn alter(cluster: &Cluster, topic: &str, settings: Settings<'_>) -> Result<(), RDKafkaErrorCode> {
     let mut change = AlterConfig::new(ResourceSpecifier::Topic(topic));
     for (name, value) in settings {
@@ -216,7 +216,7 @@ fn alter_configs(cluster: &Cluster) -> Outcome {
     Ok("2 set, 1 default again".into())
 }
 
-/// A new max.message.bytes refuses, a larger one takes again.
+/// Lowering max.message.bytes rejects a large record, and raising it accepts the record again.
 fn configs_act(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("configs-act", 1, &[])?;
     let big = noise(20_000, 1);
@@ -231,7 +231,7 @@ fn configs_act(cluster: &Cluster) -> Outcome {
     Ok("refused and taken".into())
 }
 
-/// Listed, described with members, deleted when empty.
+/// A group can be listed and described, and deleted only when empty.
 fn groups(cluster: &Cluster) -> Outcome {
     let seen = [("client.id", "seen"), ("partition.assignment.strategy", "range")];
     let mut scene = Scene::new(cluster, "admin-groups")?;
@@ -265,10 +265,10 @@ fn groups(cluster: &Cluster) -> Outcome {
     Ok("listed, described, deleted".into())
 }
 
-/// Deletes a group, or says why not.
+/// Deletes a group. Returns the error code on failure.
 pub fn delete_group(cluster: &Cluster, group: &str) -> Option<RDKafkaErrorCode> {
     administer(|| async {
-        // A client that remembers a coordinator of the past may crash (librdkafka's issues 3663 and 5040).
+        // Use a new client: one with a stale cached coordinator may crash (librdkafka issues 3663 and 5040).
         let admin: AdminClient<DefaultClientContext> = config(&cluster.bootstrap, &[]).create()?;
         admin.delete_groups(&[group], &AdminOptions::new()).await
     })

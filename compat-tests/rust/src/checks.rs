@@ -1,14 +1,14 @@
-//! Running checks and reporting them as the runner reads it: `PLAN name`, then `CHECK name ok|fail ms detail`.
+//! Runs checks and reports them in the runner's format: `PLAN name`, then `CHECK name ok|fail ms detail`.
 
 use std::fmt::{Debug, Display};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// What a check says of itself, or what the broker did else.
+/// A passed check's summary, or the reason for its failure.
 pub type Outcome = Result<String, Problem>;
 
-/// Why a check failed, with the place that noticed.
+/// A failure message with its source location.
 pub struct Problem(String);
 
 impl<E: Display> From<E> for Problem {
@@ -21,7 +21,7 @@ impl<E: Display> From<E> for Problem {
 
 type Body = Box<dyn Fn() -> Outcome + Send + Sync>;
 
-/// The checks that this program has.
+/// The registered checks.
 #[derive(Default)]
 pub struct Checks(Vec<(String, Body)>);
 
@@ -30,8 +30,8 @@ impl Checks {
         self.0.push((name.into(), Box::new(body)));
     }
 
-    /// Runs those whose name contains one of the texts (all without one): restart checks if the runner has said where
-    /// to ask for a restart, else all others.
+    /// Runs the checks whose name contains one of `texts`, or all if it is empty. Runs only the restart checks if the
+    /// runner has set a control address, and only the others if not.
     pub fn run(&self, threads: usize, texts: &[String]) {
         let restarts = control().is_some();
         let chosen: Vec<_> = self
@@ -68,7 +68,7 @@ impl Checks {
     }
 }
 
-/// Runs a check and prints how it ended.
+/// Runs a check and prints its result.
 fn report(name: &str, body: &Body) {
     let start = Instant::now();
     let outcome = catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|_| Err("it panicked".into()));
@@ -80,17 +80,17 @@ fn report(name: &str, body: &Body) {
     println!("CHECK\t{name}\t{verdict}\t{}\t{detail}", start.elapsed().as_millis());
 }
 
-/// Whether the runner kills a leader in each check. It then names the checks, one at a time.
+/// Whether the runner kills a leader during each check. In that mode it sends the check names on stdin, one at a time.
 pub fn with_kills() -> bool {
     std::env::var_os("WEIR_COMPAT_KILLS").is_some()
 }
 
-/// Where to ask for a restart.
+/// The runner's address for broker restart requests.
 pub fn control() -> Option<String> {
     std::env::var("WEIR_COMPAT_CONTROL").ok()
 }
 
-/// How long a check waits for what must come.
+/// The timeout for anything that a check waits for.
 pub fn patience() -> Duration {
     Duration::from_secs(number("WEIR_COMPAT_PATIENCE", 300))
 }
@@ -113,7 +113,7 @@ pub fn equal<T: PartialEq + Debug>(expected: T, found: T, what: impl Display) ->
     }
 }
 
-/// Fails unless it holds.
+/// Fails with `what` if the condition is false.
 #[track_caller]
 pub fn holds(it: bool, what: impl Display) -> Result<(), Problem> {
     if it { Ok(()) } else { Err(what.into()) }

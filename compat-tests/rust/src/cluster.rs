@@ -1,4 +1,4 @@
-//! The broker under test, and clients of it. Names are unique for each run, so that a broker can be used again.
+//! Clients and helpers for the cluster under test. Names are unique per run, so a broker can be reused.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -21,16 +21,16 @@ use crate::known::partitions_known;
 use crate::persistent::{administer, again, look_up, next};
 use crate::record::{Record, by_partition, now_ms, same};
 
-/// The brokers, reached as a client reaches them.
+/// A client-side handle on the cluster under test.
 pub struct Cluster {
     pub bootstrap: String,
-    /// Of every topic: one on each broker, and the bootstrap names them all.
+    /// The replication factor of every topic: the number of brokers, all of which are in `bootstrap`.
     pub replicas: i32,
     pub admin: AdminClient<DefaultClientContext>,
     run: String,
 }
 
-/// What a check does with a cluster.
+/// The function that implements a check.
 pub type Body = fn(&Cluster) -> Outcome;
 
 /// Names and values of a client's settings.
@@ -53,7 +53,7 @@ impl Cluster {
         format!("rust-{what}-{}", self.run)
     }
 
-    /// Creates a topic, waits until its partitions answer, and returns its name.
+    /// Creates a topic, waits until its partitions have leaders, and returns its name.
     pub fn topic(&self, what: &str, partitions: i32, configs: Settings<'_>) -> Result<String, Problem> {
         let name = self.name(what);
         let mut topic = NewTopic::new(&name, partitions, TopicReplication::Fixed(self.replicas));
@@ -66,12 +66,12 @@ impl Cluster {
         Ok(name)
     }
 
-    /// Creates a topic, or says which error the broker answered.
+    /// Creates a topic. Returns the broker's error code on failure.
     pub fn create(&self, topic: &NewTopic<'_>, options: &AdminOptions) -> Result<(), RDKafkaErrorCode> {
         administer(|| self.admin.create_topics([topic], options))
     }
 
-    /// What a broker says of the cluster, and of one topic or of all.
+    /// Fetches the metadata of one topic or of all.
     pub fn metadata(&self, topic: Option<&str>) -> KafkaResult<Metadata> {
         again(|| self.admin.inner().fetch_metadata(topic, patience()))
     }
@@ -85,7 +85,7 @@ impl Cluster {
             .map_or(0, |topic| topic.partitions().len() as i32))
     }
 
-    /// The ids of the brokers, once all of them are there.
+    /// Waits until all brokers are in the metadata, and returns their ids.
     pub fn nodes(&self) -> Result<Vec<i32>, Problem> {
         let mut nodes = Vec::new();
         eventually("all brokers", || {
@@ -101,7 +101,8 @@ impl Cluster {
         Ok(nodes)
     }
 
-    /// Waits until each of several brokers lists so many partitions. One that was killed learns before it serves again.
+    /// Waits until every broker of a cluster reports this partition count. Skips a killed broker, which catches up
+    /// before it serves again.
     pub fn await_known(&self, topic: &str, partitions: i32) -> Result<(), Problem> {
         use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
         let gone = [BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof];
@@ -115,12 +116,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the partitions lead. Kafka answers CreateTopics before; with acks=0 records would be lost.
+    /// Waits until all partitions have leaders. Kafka responds to CreateTopics earlier, and acks=0 records would be
+    /// lost.
     pub fn await_partitions(&self, topic: &str, partitions: i32) -> Result<(), Problem> {
         self.await_known(topic, partitions)?;
         let consumer = self.consumer(&[])?;
         eventually(format_args!("{topic} leads"), || {
-            // What librdkafka knows of a topic can be older than the partitions.
+            // Refresh librdkafka's cached metadata, which may predate the partitions.
             let known = consumer.fetch_metadata(Some(topic), patience()).is_ok();
             Ok(known && (0..partitions).all(|number| consumer.fetch_watermarks(topic, number, patience()).is_ok()))
         })
@@ -140,14 +142,15 @@ impl Cluster {
         let answers = Answers::default();
         let mut config = config(&self.bootstrap, &[&[("linger.ms", "5")], settings].concat());
         if with_kills() && config.get("acks").is_none_or(|acks| acks == "all") {
-            // Any other producer may double and reorder what it sends again, on Apache Kafka too.
+            // A non-idempotent producer may duplicate and reorder records on retry, on Apache Kafka too.
             config.set("enable.idempotence", "true");
         }
         let raw = config.create_with_context(answers.clone())?;
         Ok(Sender { raw, answers, sent: 0 })
     }
 
-    /// Produces to empty partitions, checks what was answered, and returns the records to be read, by partition.
+    /// Produces to empty partitions and checks the acknowledged offsets. Returns the expected records, sorted by
+    /// partition.
     pub fn send(&self, topic: &str, records: &[Record], settings: Settings<'_>) -> Result<Vec<Record>, Problem> {
         let mut sender = self.producer(settings)?;
         for record in records {
@@ -168,14 +171,14 @@ impl Cluster {
         Ok(by_partition(expected))
     }
 
-    /// Produces to an empty topic, reads it whole and compares.
+    /// Produces to an empty topic, reads everything back and compares.
     pub fn round_trip(&self, topic: &str, records: &[Record], settings: Settings<'_>) -> Result<String, Problem> {
         let expected = self.send(topic, records, settings)?;
         if settings
             .iter()
             .any(|setting| [("acks", "0"), ("acks", "1")].contains(setting))
         {
-            // Nobody says when the records can be read: with acks=1 they are written, and not yet committed.
+            // With acks=0 or acks=1, delivery does not mean that the records are committed and readable.
             let consumer = self.consumer(&[])?;
             eventually("all records are committed", || {
                 Ok(self.count(&consumer, topic)? >= records.len())
@@ -203,21 +206,21 @@ impl Cluster {
         Ok(by_partition(poll(&consumer, count)?))
     }
 
-    /// What a group has committed for each partition, -1 for nothing.
+    /// The group's committed offset for each partition, or -1 for none.
     pub fn committed(&self, group: &str, topic: &str, partitions: i32) -> Result<Vec<i64>, Problem> {
         let consumer = self.consumer(&[("group.id", group)])?;
         committed(&consumer, topic, partitions)
     }
 }
 
-/// The first offset of a partition, and the one behind its last.
+/// The partition's low and high watermarks.
 pub fn ends(consumer: &BaseConsumer, topic: &str, partition: i32) -> KafkaResult<(i64, i64)> {
     look_up(consumer, topic, partition, || {
         consumer.fetch_watermarks(topic, partition, patience())
     })
 }
 
-/// What the consumer's group has committed for each partition, -1 for nothing.
+/// The committed offset of the consumer's group for each partition, or -1 for none.
 pub fn committed(consumer: &BaseConsumer, topic: &str, partitions: i32) -> Result<Vec<i64>, Problem> {
     let mut parts = TopicPartitionList::new();
     parts.add_partition_range(topic, 0, partitions - 1);
@@ -232,7 +235,7 @@ pub fn committed(consumer: &BaseConsumer, topic: &str, partitions: i32) -> Resul
     Ok(found.elements().iter().map(|part| offset(part.offset())).collect())
 }
 
-/// Reads exactly so many records.
+/// Reads exactly `count` records.
 pub fn poll(consumer: &BaseConsumer, count: usize) -> Result<Vec<Record>, Problem> {
     let end = Instant::now() + patience();
     let mut records = Vec::new();
@@ -248,7 +251,6 @@ pub fn poll(consumer: &BaseConsumer, count: usize) -> Result<Vec<Record>, Proble
     Ok(records)
 }
 
-/// A client's settings.
 pub fn config(bootstrap: &str, settings: Settings<'_>) -> ClientConfig {
     let mut config = ClientConfig::new();
     config
@@ -260,17 +262,17 @@ pub fn config(bootstrap: &str, settings: Settings<'_>) -> ClientConfig {
     config
 }
 
-/// Where a record went.
+/// A record's delivery report.
 #[derive(Clone)]
 pub struct Answer {
     pub partition: i32,
     pub offset: i64,
-    /// Whether the broker stamped it, and the time.
+    /// Whether `timestamp` is a LogAppendTime.
     pub appended: bool,
     pub timestamp: i64,
 }
 
-/// The answers to records, in the order in which they were sent.
+/// Delivery reports, in send order.
 #[derive(Clone, Default)]
 pub struct Answers(Arc<Mutex<BTreeMap<usize, Result<Answer, KafkaError>>>>);
 
@@ -295,7 +297,7 @@ impl ProducerContext for Answers {
     }
 }
 
-/// A producer.
+/// A producer that collects delivery reports.
 pub struct Sender {
     raw: ThreadedProducer<Answers>,
     answers: Answers,
@@ -303,7 +305,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Hands over a record, for a partition or for one that the client chooses.
+    /// Enqueues a record. If `partition` is `None`, the client's partitioner chooses.
     pub fn send(&mut self, topic: &str, record: &Record, partition: Option<i32>) -> Result<(), Problem> {
         let mut made: BaseRecord<'_, [u8], [u8], _> =
             BaseRecord::with_opaque_to(topic, Box::new(self.sent)).timestamp(record.timestamp);
@@ -325,7 +327,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Waits for all answers.
+    /// Waits for all delivery reports.
     pub fn flush(&self) -> Result<Vec<Result<Answer, KafkaError>>, Problem> {
         self.raw.flush(patience())?;
         let answers = self.answers.0.lock().map_err(|_| "the answers are lost")?;
@@ -333,7 +335,7 @@ impl Sender {
         Ok(answers.values().cloned().collect())
     }
 
-    /// The library's producer, for its calls about transactions.
+    /// The underlying rdkafka producer, for transaction calls.
     pub fn library(&self) -> &ThreadedProducer<Answers> {
         &self.raw
     }

@@ -1,4 +1,4 @@
-//! Committed offsets: written, read back by others, and where a group goes on.
+//! Committing offsets, fetching them from another client, and resuming from them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ fn commit(consumer: &BaseConsumer, topic: &str, offsets: &[(i32, i64, &str)], mo
     Ok(again(|| consumer.commit(&parts, mode))?)
 }
 
-/// Offset and metadata come back, to another client; never committed ones are nothing.
+/// Another client fetches the committed offsets and metadata. A partition without a commit has no offset.
 fn commit_sync(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("commit-sync", 3, &[])?;
     let group = cluster.name("commit-sync");
@@ -84,7 +84,7 @@ fn commit_async(cluster: &Cluster) -> Outcome {
     }
     eventually("the last is committed", || {
         if with_kills() {
-            // Each is tried again by itself, and not for long: some may fail, or overtake others.
+            // Async commits are retried independently and only briefly, so some may fail or be reordered.
             commit(&consumer, &topic, &[(0, 50, "")], CommitMode::Async)?;
         }
         consumer.poll(Duration::from_millis(20));
@@ -93,7 +93,7 @@ fn commit_async(cluster: &Cluster) -> Outcome {
     Ok("50 commits".into())
 }
 
-/// A second consumer of the group goes on where the first one stopped.
+/// The group's next consumer resumes where the previous one stopped.
 fn resume(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("commit-resume", 1, &[])?;
     let group = cluster.name("commit-resume");
@@ -160,7 +160,7 @@ fn reset(cluster: &Cluster) -> Outcome {
     Ok("3 policies".into())
 }
 
-/// The end of each partition less what the group has committed, before and after more comes.
+/// Consumer lag (end offset minus committed offset), before and after more records are produced.
 fn lag(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("commit-lag", 3, &[])?;
     let group = cluster.name("commit-lag");

@@ -1,4 +1,4 @@
-//! Reading by assignment, under fetch limits, and from any place in the log.
+//! Consuming with manual assignment, fetch size limits and seeks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ fn assign_at(consumer: &BaseConsumer, topic: &str, partitions: &[i32], offset: O
     Ok(consumer.assign(&parts)?)
 }
 
-/// Nothing more comes.
+/// Checks that no further record arrives.
 fn quiet(consumer: &BaseConsumer) -> Result<(), Problem> {
     holds(
         next(consumer, Duration::from_millis(500)).is_none(),
@@ -42,7 +42,7 @@ fn quiet(consumer: &BaseConsumer) -> Result<(), Problem> {
     )
 }
 
-/// Only the assigned partitions come, each whole and in order.
+/// The consumer receives only the assigned partitions, each complete and in order.
 fn assign(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("assign", 3, &[])?;
     let mut expected = cluster.send(&topic, &samples(3, 900, 5), &[])?;
@@ -54,7 +54,7 @@ fn assign(cluster: &Cluster) -> Outcome {
     same(&expected, &by_partition(found))
 }
 
-/// However small the limits, whole batches come and nothing is left out.
+/// All records arrive, even if the fetch limits are smaller than a batch.
 fn fetch_limits(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("fetch-limits", 2, &[])?;
     let expected = cluster.send(&topic, &samples(2, 1000, 6), &[("compression.type", "gzip")])?;
@@ -84,7 +84,7 @@ fn read_committed(cluster: &Cluster) -> Outcome {
     )
 }
 
-/// Seeks land on the record, inside a compressed batch too.
+/// A seek lands on the exact record, even inside a compressed batch.
 fn seek_offset(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("seek-offset", 1, &[])?;
     let records = cluster.send(&topic, &samples(1, 1000, 8), &[("compression.type", "snappy")])?;
@@ -122,7 +122,7 @@ fn seek_ends(cluster: &Cluster) -> Outcome {
     same(&expected, &by_partition(poll(&consumer, 102)?))
 }
 
-/// The first record at or after a time: inside batches, before all, after all.
+/// Offset lookup by timestamp: inside batches, before the first record and after the last.
 fn seek_time(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("seek-time", 2, &[("retention.ms", "-1")])?;
     let start = 1_600_000_000_000;

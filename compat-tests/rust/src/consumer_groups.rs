@@ -1,4 +1,4 @@
-//! Groups of KIP-848, in which the broker assigns.
+//! KIP-848 consumer groups, with server-side assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
     }
 }
 
-/// Only what moves is given up.
+/// A rebalance revokes only the partitions that move.
 fn members(cluster: &Cluster) -> Outcome {
     let mut scene = Scene::new(cluster, "group-consumer")?;
     scene.is_consumer_group = true;
@@ -49,7 +49,7 @@ fn members(cluster: &Cluster) -> Outcome {
     Ok("5 rounds: one, two, three, one left, one killed".into())
 }
 
-/// The topics that fit are read, one that is made later too, and no other.
+/// A regex subscription reads exactly the matching topics, including one created later.
 fn regex(cluster: &Cluster) -> Outcome {
     cluster.send(&cluster.topic("unfit-regex", 1, &[])?, &samples(1, 20, 0), &[])?;
     let group = cluster.name("group-regex");
@@ -75,7 +75,7 @@ fn regex(cluster: &Cluster) -> Outcome {
     Ok("2 topics of 3".into())
 }
 
-/// A static member that comes back disturbs nobody; a second one with its name is refused.
+/// Restarting a static member causes no rebalance. A second member with the same instance id is rejected.
 fn statics(cluster: &Cluster) -> Outcome {
     let named = |name: &'static str| [CONSUMER_PROTOCOL, ("group.instance.id", name)];
     let mut scene = Scene::new(cluster, "group-consumer-static")?;
@@ -100,7 +100,7 @@ fn statics(cluster: &Cluster) -> Outcome {
     Ok("3 rounds: two, one restart, one refused".into())
 }
 
-/// A classic group becomes a consumer group with its first such member, and a classic one again after its last.
+/// A classic group is upgraded when its first KIP-848 member joins, and downgraded after the last one leaves.
 fn migration(cluster: &Cluster) -> Outcome {
     let classic = [("partition.assignment.strategy", "range")];
     let mut scene = Scene::new(cluster, "group-migration")?;

@@ -1,4 +1,4 @@
-//! What is refused, and that nothing is left behind by it. The broker runs with auto.create.topics.enable=false.
+//! Invalid requests are rejected without side effects. The broker runs with auto.create.topics.enable=false.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,7 @@ pub fn produce_code(
     Ok(answer.err().and_then(|error| error.rdkafka_error_code()))
 }
 
-/// The first error that the consumer is told.
+/// Polls until the consumer returns an error.
 fn error_of(consumer: &BaseConsumer) -> Result<Option<Code>, Problem> {
     let mut code = None;
     eventually("an error", || {
@@ -93,7 +93,7 @@ fn unknown_topic(cluster: &Cluster) -> Outcome {
     Ok("refused in 4 ways".into())
 }
 
-/// A refused record takes no offset.
+/// A rejected record does not consume an offset.
 fn message_too_large(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("too-large", 1, &[("max.message.bytes", "2000")])?;
     let code = produce_code(cluster, &topic, None, Some(&noise(4000, 1)), None, 0)?;
@@ -143,7 +143,7 @@ fn invalid_config(cluster: &Cluster) -> Outcome {
             format_args!("creating with {name}={value}"),
         )?;
     }
-    // The client does not tell what the broker answered to altering one; it has no effect.
+    // The client does not expose the broker's AlterConfigs error, so check that the change had no effect.
     for (name, value) in wrong {
         let _ = alter(cluster, &topic, &[(name, value)]);
         let found = configs(cluster, ResourceSpecifier::Topic(&topic))?;
@@ -203,7 +203,7 @@ fn unknown_partition(cluster: &Cluster) -> Outcome {
     Ok("partition 2 of 2".into())
 }
 
-/// Compacted topics take no record without a key.
+/// A compacted topic rejects records without a key.
 fn no_key(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("no-key", 1, &[("cleanup.policy", "compact")])?;
     let code = produce_code(cluster, &topic, None, Some(b"no key"), None, 0)?;
@@ -211,7 +211,7 @@ fn no_key(cluster: &Cluster) -> Outcome {
     cluster.round_trip(&topic, &samples(1, 3, 1), &[])
 }
 
-/// Timestamps outside the topic's bounds.
+/// Timestamps outside the topic's bounds are rejected.
 fn timestamp(cluster: &Cluster) -> Outcome {
     let bounds = [
         ("message.timestamp.before.max.ms", "60000"),

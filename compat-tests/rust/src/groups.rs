@@ -1,4 +1,4 @@
-//! Groups of three whose members come, go, die and come back.
+//! Classic consumer groups whose members join, leave, crash and rejoin.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
     }
 }
 
-/// Eager: at each change everybody gives up everything.
+/// Eager rebalancing revokes all partitions on every membership change.
 fn range(cluster: &Cluster) -> Outcome {
     let range = [("partition.assignment.strategy", "range")];
     let mut scene = Scene::new(cluster, "group-range")?;
@@ -39,7 +39,7 @@ fn range(cluster: &Cluster) -> Outcome {
     Ok("5 rounds: one, three, one killed, one left, one new".into())
 }
 
-/// Cooperative: only what moves is given up.
+/// Cooperative rebalancing revokes only the partitions that move.
 fn cooperative(cluster: &Cluster) -> Outcome {
     let sticky = [("partition.assignment.strategy", "cooperative-sticky")];
     let mut scene = Scene::new(cluster, "group-cooperative")?;
@@ -65,7 +65,8 @@ fn cooperative(cluster: &Cluster) -> Outcome {
     Ok("5 rounds: one, two, three, one left, one killed".into())
 }
 
-/// A static member that comes back within its session disturbs nobody; a second one with its name drives it out.
+/// A static member that rejoins within its session causes no rebalance. A second member with the same instance id
+/// fences it.
 fn statics(cluster: &Cluster) -> Outcome {
     let named = |name: &'static str| {
         [

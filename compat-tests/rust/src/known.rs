@@ -1,4 +1,5 @@
-//! Several brokers learn of a change one after the other, and the library chooses whom it asks. This asks each of them.
+//! Sends Metadata to a specific broker. Changes reach the brokers at different times, and librdkafka picks the broker
+//! itself.
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;
@@ -19,7 +20,7 @@ pub fn partitions_known(address: &str, topic: &str) -> Result<i32> {
     connection.read_exact(&mut length)?;
     let mut answer = vec![0; u32::from_be_bytes(length) as usize];
     connection.read_exact(&mut answer)?;
-    // Their count stands behind the topic's name.
+    // The partition count follows the topic name.
     let mut places = answer.windows(name.len() + 4);
     let count = places.find_map(|place| place.strip_prefix(&name[..])?.try_into().ok());
     count

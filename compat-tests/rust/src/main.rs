@@ -1,5 +1,6 @@
-//! The checks of rdkafka, the Rust client: `rdkafka-suite BOOTSTRAP [TEXT]…`, or one member of a group in a process of
-//! its own, which can be killed: `rdkafka-suite member BOOTSTRAP TOPIC [NAME=VALUE]…`.
+//! Compatibility checks for the Rust client rdkafka: `rdkafka-suite BOOTSTRAP [TEXT]…`.
+//! `rdkafka-suite member BOOTSTRAP TOPIC [NAME=VALUE]…` runs one group member as a separate process that a check can
+//! kill.
 
 mod admin;
 mod checks;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use checks::Checks;
 use cluster::Cluster;
 
-/// Checks that run at once. Most of their time is waiting.
+/// Number of concurrent checks. They spend most of their time waiting.
 const THREADS: usize = 6;
 
 fn main() {
@@ -40,7 +41,7 @@ fn main() {
     };
     let cluster = Arc::new(Cluster::new(bootstrap));
     let mut checks = Checks::default();
-    // The slowest first, as they wait most.
+    // Start the slowest checks first.
     groups::register(&mut checks, &cluster);
     consumer_groups::register(&mut checks, &cluster);
     transactions::register(&mut checks, &cluster);

@@ -1,4 +1,4 @@
-//! Members of a group: one on a thread, and one in a process of its own that can be killed.
+//! Consumer group members that run on a thread, or in a child process that can be killed.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read};
@@ -18,10 +18,10 @@ use crate::cluster::config;
 use crate::persistent::{again, next};
 use crate::record::Record;
 
-/// The setting of a member that speaks the protocol of KIP-848.
+/// Selects the KIP-848 group protocol.
 pub const CONSUMER_PROTOCOL: (&str, &str) = ("group.protocol", "consumer");
 
-/// What a member has and did.
+/// A member's assignment, consumed records, revocations and failure.
 #[derive(Default)]
 struct State {
     assigned: BTreeSet<i32>,
@@ -32,7 +32,7 @@ struct State {
 
 type Shared = Arc<Mutex<State>>;
 
-/// A member that reads and commits by itself until it leaves or dies.
+/// A group member that consumes and commits in the background until it leaves or is killed.
 pub enum Member {
     Local(LocalMember),
     Child(ChildMember),
@@ -50,22 +50,22 @@ impl Member {
         look(&mut self.state().lock().expect("no member panics while it holds its state"))
     }
 
-    /// The partitions it has now.
+    /// The currently assigned partitions.
     pub fn assigned(&self) -> BTreeSet<i32> {
         self.with(|state| state.assigned.clone())
     }
 
-    /// What it read since the last call.
+    /// The records consumed since the last call.
     pub fn drain(&self) -> Vec<Record> {
         self.with(|state| std::mem::take(&mut state.records))
     }
 
-    /// The sets of partitions taken from it since the last call; nothing is known of a child's.
+    /// The partition sets revoked since the last call. Always empty for a child process.
     pub fn drain_revoked(&self) -> Vec<BTreeSet<i32>> {
         self.with(|state| std::mem::take(&mut state.revoked))
     }
 
-    /// What ended it, if it did not end by itself.
+    /// The error that stopped the member, if any.
     pub fn failure(&self) -> Option<String> {
         self.with(|state| state.failure.clone())
     }
@@ -78,7 +78,7 @@ pub struct LocalMember {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Notes what is taken.
+/// Records partition revocations.
 struct Watch(Shared);
 
 impl ClientContext for Watch {}
@@ -101,7 +101,7 @@ impl LocalMember {
     pub fn start(bootstrap: &str, topic: &str, settings: &[(String, String)]) -> Result<Self, Problem> {
         let mut defaults = vec![("enable.auto.commit", "false"), ("auto.offset.reset", "earliest")];
         let timers = [
-            // A session has to outlast the election of a coordinator, and the search for it.
+            // The session must outlast the election and discovery of a new coordinator.
             ("session.timeout.ms", if with_kills() { "12000" } else { "6000" }),
             ("heartbeat.interval.ms", "500"),
         ];
@@ -109,7 +109,7 @@ impl LocalMember {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
             .collect();
-        // In a group of KIP-848 they are the broker's to say.
+        // Under KIP-848 the broker sets these timers.
         if !own.contains(&CONSUMER_PROTOCOL) {
             defaults.extend(timers);
         }
@@ -141,14 +141,14 @@ impl LocalMember {
     }
 }
 
-/// Reads what is there, commits it and notes it; `committed` tells whether that succeeded last time.
+/// Polls the available records, commits and stores them. `committed` tracks whether the last commit succeeded.
 fn step(consumer: &BaseConsumer<Watch>, state: &Shared, committed: &mut bool) -> Result<(), KafkaError> {
     let mut records = Vec::new();
     let mut wait = Duration::from_millis(100);
     while let Some(found) = next(consumer, wait) {
         match found {
             Ok(record) => records.push(record),
-            // The broker is away; librdkafka comes back by itself.
+            // The broker is restarting. librdkafka reconnects automatically.
             Err(error) if control().is_some() && !is_fatal(&error) => {}
             Err(error) => return Err(error),
         }
@@ -160,11 +160,11 @@ fn step(consumer: &BaseConsumer<Watch>, state: &Shared, committed: &mut bool) ->
     if !records.is_empty() || !*committed {
         *committed = match again(|| consumer.commit_consumer_state(CommitMode::Sync)) {
             Ok(()) => true,
-            // While the broker is away a commit may fail; it is tried again after the next poll.
+            // A commit may fail during a broker restart. It is retried after the next poll.
             Err(error) if control().is_some() && error.rdkafka_error_code() != Some(RDKafkaErrorCode::NoOffset) => {
                 false
             }
-            // There is nothing to commit any more: the partitions went to another.
+            // Nothing is left to commit, because the partitions were reassigned.
             Err(_) if control().is_some() => true,
             Err(error) => return Err(error),
         };
@@ -185,13 +185,13 @@ impl Drop for LocalMember {
     fn drop(&mut self) {
         self.running.store(false, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A member that panicked has been noticed by what it did not do.
+            // Ignore a panic here: the check already fails on the member's missing records.
             let _ = thread.join();
         }
     }
 }
 
-/// A consumer in a process of its own, which ends by itself when this process does. It is killed when dropped.
+/// A consumer in a child process. It is killed on drop, and exits if this process dies.
 pub struct ChildMember {
     state: Shared,
     process: Child,
@@ -227,7 +227,7 @@ impl Drop for ChildMember {
     }
 }
 
-/// The child's side: prints what it has and reads until its standard input ends.
+/// The child's main function: prints its assignment and consumed records until stdin closes.
 pub fn child(bootstrap: &str, topic: &str, settings: &[String]) {
     std::thread::spawn(|| {
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
@@ -257,7 +257,7 @@ pub fn child(bootstrap: &str, topic: &str, settings: &[String]) {
     }
 }
 
-/// One line of a child. Records of groups have keys and values of text, and no headers.
+/// Parses one line of a child's output. The group checks use text keys and values, and no headers.
 fn note(line: &str, state: &Shared) {
     let Ok(mut state) = state.lock() else { return };
     if let Some(numbers) = line.strip_prefix("A ") {

@@ -1,5 +1,5 @@
-//! librdkafka soon gives up admin calls, commits and look-ups of offsets, whatever the broker. Where leaders are
-//! killed, these make them again. Producing, fetching and rebalancing are left to the library.
+//! Retry wrappers for runs that kill leaders. librdkafka gives up quickly on admin calls, commits and offset lookups,
+//! with any broker. Produce, fetch and rebalance retries are left to the library.
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +10,10 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use crate::checks::{patience, with_kills};
 use crate::record::Record;
 
-/// A broker is gone.
+/// Errors caused by a broker being down.
 const GONE: [Code; 2] = [Code::BrokerTransportFailure, Code::AllBrokersDown];
 
-/// The lead is on its way to another broker.
+/// Errors caused by a leader or coordinator change.
 const LEAD_MOVES: [Code; 10] = [
     Code::WaitingForCoordinator,
     Code::LeaderNotAvailable,
@@ -27,7 +27,7 @@ const LEAD_MOVES: [Code; 10] = [
     Code::UnknownLeaderEpoch,
 ];
 
-/// The code in an error of the library.
+/// Extracts the error code.
 pub fn code(error: &KafkaError) -> Code {
     match error {
         KafkaError::AdminOp(code) => *code,
@@ -35,13 +35,13 @@ pub fn code(error: &KafkaError) -> Code {
     }
 }
 
-/// Makes a call again as long as a dead leader explains its error.
+/// Retries a call while a killed leader explains its error.
 pub fn again<T>(call: impl FnMut() -> KafkaResult<T>) -> KafkaResult<T> {
     again_also(|_| false, call)
 }
 
-/// The same for a call about a partition's offsets. The library calls a partition unknown that had no leader when it
-/// last asked, until the program has it ask again.
+/// Like [`again`], for offset lookups. If a partition had no leader at the last metadata refresh, librdkafka reports it
+/// as unknown until the application refreshes the metadata.
 pub fn look_up<T>(
     consumer: &BaseConsumer,
     topic: &str,
@@ -74,7 +74,7 @@ fn again_also<T>(explained: impl Fn(Code) -> bool, mut call: impl FnMut() -> Kaf
     }
 }
 
-/// What an admin call about one thing was answered.
+/// Runs an admin call on a single resource, with retries, and returns that resource's result.
 pub fn administer<T, N, F>(call: impl Fn() -> F) -> Result<(), Code>
 where
     F: Future<Output = KafkaResult<Vec<Result<T, (N, Code)>>>>,
@@ -87,7 +87,8 @@ where
     .map_err(|error| code(&error))
 }
 
-/// The next record or error. A consumer also tells of a killed broker, and goes on by itself.
+/// Polls for the next record or error. Ignores the errors about a killed broker, from which the consumer recovers
+/// automatically.
 pub fn next<C: ConsumerContext>(consumer: &BaseConsumer<C>, wait: Duration) -> Option<KafkaResult<Record>> {
     match consumer.poll(wait)? {
         Err(error) if with_kills() && GONE.contains(&code(&error)) => None,

@@ -1,4 +1,4 @@
-//! What a producer sends is what a consumer reads, to the byte.
+//! Round trips: consumers must read exactly the bytes that were produced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ fn topic_codec(cluster: &Cluster) -> Outcome {
     Ok(format!("5 codecs, each {detail}"))
 }
 
-/// Many small batches in flight at once stay in order, none twice.
+/// Many small pipelined batches arrive in order and without duplicates.
 fn idempotent(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("idempotent", 2, &[])?;
     let settings = [
@@ -76,7 +76,7 @@ fn large(cluster: &Cluster) -> Outcome {
     cluster.round_trip(&topic, &records, &[("message.max.bytes", "2000000")])
 }
 
-/// A tombstone is not an empty value, and no key is not the empty key.
+/// Null keys and values stay distinct from empty ones.
 fn nulls(cluster: &Cluster) -> Outcome {
     let mut records = Vec::new();
     for key in [None, Some(&b""[..]), Some(b"key")] {
@@ -112,7 +112,7 @@ fn headers(cluster: &Cluster) -> Outcome {
     cluster.round_trip(&cluster.topic("headers", 1, &[])?, &records, &[])
 }
 
-/// The producer's timestamps are kept, old ones and ones out of order too. (To librdkafka 0 means now.)
+/// Producer timestamps are preserved, even if old or out of order. (librdkafka treats 0 as the current time.)
 fn create_time(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("create-time", 1, &[("retention.ms", "-1")])?;
     let now = now_ms();
@@ -121,7 +121,7 @@ fn create_time(cluster: &Cluster) -> Outcome {
     cluster.round_trip(&topic, &records, &[])
 }
 
-/// The broker's clock replaces the producer's timestamps, in the answer and in the log.
+/// The broker's time replaces the producer's timestamps, in the response and in the log.
 fn log_append_time(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("append-time", 1, &[("message.timestamp.type", "LogAppendTime")])?;
     let before = now_ms();
@@ -145,7 +145,7 @@ fn log_append_time(cluster: &Cluster) -> Outcome {
     same(&records, &cluster.read(&topic, &[])?)
 }
 
-/// Without explicit partitions: a key always goes to the same one, and every record arrives.
+/// With the default partitioner, a key always maps to the same partition and every record arrives.
 fn partitioner(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("partitioner", 4, &[])?;
     let mut sender = cluster.producer(&[])?;
@@ -173,7 +173,7 @@ fn partitioner(cluster: &Cluster) -> Outcome {
     same(&records, &cluster.read(&topic, &[])?)
 }
 
-/// Enough records for one wrong one among thousands to show.
+/// Produces enough records to expose an error that affects one in thousands.
 fn volume(cluster: &Cluster) -> Outcome {
     let count = number("WEIR_COMPAT_VOLUME", 5000) as usize;
     let topic = cluster.topic("volume", 3, &[])?;

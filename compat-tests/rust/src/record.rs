@@ -1,4 +1,4 @@
-//! Records as they are produced and read, and samples of them.
+//! The checks' record type, and sample data.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -7,7 +7,7 @@ use rdkafka::message::{BorrowedMessage, Headers, Message};
 
 use crate::checks::{Problem, equal};
 
-/// A record with its place. Two records are the same if all of it is.
+/// A record with its partition and offset. Equality compares all fields.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Record {
     pub partition: i32,
@@ -19,7 +19,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// One to be produced; its offset comes with the answer.
+    /// A record to produce. The offset is filled in from the delivery report.
     pub fn new(partition: i32, timestamp: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
         let bytes = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
         Self {
@@ -44,7 +44,7 @@ impl Record {
         Self { offset, ..self.clone() }
     }
 
-    /// One that was read.
+    /// Converts a consumed message.
     pub fn read(message: &BorrowedMessage<'_>) -> Self {
         let headers = message.headers().map_or_else(Vec::new, |headers| {
             headers
@@ -77,7 +77,7 @@ impl fmt::Debug for Record {
     }
 }
 
-/// Both are the same records in the same order; says how many.
+/// Checks that both lists have the same records in the same order. Returns the count as a summary.
 #[track_caller]
 pub fn same(expected: &[Record], found: &[Record]) -> Result<String, Problem> {
     for (index, (one, other)) in expected.iter().zip(found).enumerate() {
@@ -87,7 +87,7 @@ pub fn same(expected: &[Record], found: &[Record]) -> Result<String, Problem> {
     Ok(format!("{} records", found.len()))
 }
 
-/// By partition, and in each by offset or, if the offsets are not known yet, as they stand.
+/// Sorts by partition, preserving the order within each partition.
 pub fn by_partition(mut records: Vec<Record>) -> Vec<Record> {
     records.sort_by_key(|record| record.partition);
     records
@@ -99,7 +99,7 @@ pub fn now_ms() -> i64 {
         .map_or(0, |since| since.as_millis() as i64)
 }
 
-/// Numbers that look random and are the same for the same seed.
+/// A seeded xorshift generator.
 pub struct Numbers(u64);
 
 impl Numbers {
@@ -115,13 +115,13 @@ impl Numbers {
     }
 }
 
-/// Bytes that no codec makes smaller.
+/// Incompressible bytes.
 pub fn noise(length: usize, seed: u64) -> Vec<u8> {
     let mut numbers = Numbers::new(seed + 1);
     (0..length).map(|_| (numbers.next() >> 32) as u8).collect()
 }
 
-/// Keyed records for the partitions in turn, 1 ms apart and ending now; values compress well.
+/// Keyed records with compressible values, assigned to partitions round-robin. Timestamps are 1 ms apart and end now.
 pub fn samples(partitions: i32, count: usize, seed: u64) -> Vec<Record> {
     let mut numbers = Numbers::new(seed);
     let start = now_ms() - count as i64;

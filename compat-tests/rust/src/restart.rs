@@ -1,4 +1,4 @@
-//! A broker that restarts while it is used: the producer loses nothing, a reader and a group go on.
+//! Restarts the broker under load. The producer must lose nothing, and a standalone consumer and a group must resume.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -18,11 +18,12 @@ use crate::record::{Record, by_partition, now_ms, same};
 
 const PARTITIONS: i32 = 4;
 
-/// Between two records, and so many are read before, between and after the restarts.
+/// `PAUSE` is the delay between records. `STEP` records are consumed before, between and after the restarts.
 const PAUSE: Duration = Duration::from_millis(4);
 const STEP: usize = 200;
 
-/// The runner waits for all suites, and brokers take their time.
+/// Timeout of a restart request. It is long because the runner first waits for all suites, and brokers can start
+/// slowly.
 const ANSWER: Duration = Duration::from_secs(300);
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -64,7 +65,7 @@ fn run(cluster: &Cluster) -> Outcome {
         })();
         work.ended.store(true, Ordering::Relaxed);
         let sent = sending.join().map_err(|_| "the sender panicked")?;
-        // Why they failed says more than that they did.
+        // Report the threads' errors first, because they are more specific than `outcome`.
         let sent = sent?;
         reading.join().map_err(|_| "the reader panicked")??;
         outcome?;
@@ -73,12 +74,12 @@ fn run(cluster: &Cluster) -> Outcome {
     })?;
     same(&by_partition(sent), &log)?;
 
-    // The reader goes on here until it has all of it.
+    // Let the standalone consumer read the remaining records.
     eventually("all is read by assignment", || {
         take(&reader, &work)?;
         Ok(work.seen().records.len() >= log.len())
     })?;
-    // The sort is stable: what came out of order, or twice, shows.
+    // The sort is stable, so reordered or duplicate records are detected.
     same(&log, &by_partition(work.seen().records.clone()))?;
     let all: BTreeSet<Record> = log.iter().cloned().collect();
     eventually("all is read by the group", || {
@@ -95,7 +96,7 @@ fn run(cluster: &Cluster) -> Outcome {
     Ok(format!("{} in the log, {again} came to the group again", log.len()))
 }
 
-/// Has the broker stopped in order (`restart`) or killed (`kill`), and returns when it serves again.
+/// Asks the runner to restart the broker gracefully (`restart`) or after SIGKILL (`kill`), and waits until it is ready.
 fn ask(command: &str) -> Result<(), Problem> {
     let mut connection = TcpStream::connect(control().ok_or("nobody to ask")?)?;
     connection.set_read_timeout(Some(ANSWER))?;
@@ -105,7 +106,7 @@ fn ask(command: &str) -> Result<(), Problem> {
     equal("ok", answer.trim(), format_args!("answer to {command}"))
 }
 
-/// What somebody has read, and the highest number in it.
+/// Consumed records, and the highest record number among them.
 #[derive(Default)]
 struct Seen {
     records: Vec<Record>,
@@ -131,7 +132,7 @@ impl Seen {
     }
 }
 
-/// What sender and reader share with the check.
+/// State shared by the producer thread, the consumer thread and the check.
 #[derive(Default)]
 struct Work {
     ended: AtomicBool,
@@ -145,7 +146,7 @@ impl Work {
         self.read.lock().expect("nobody panics while it holds what was read")
     }
 
-    /// A failure ends the check at once.
+    /// Flags a thread's failure, so that the check ends immediately.
     fn note<T>(&self, outcome: Result<T, Problem>) -> Result<T, Problem> {
         self.failed.fetch_or(outcome.is_err(), Ordering::Relaxed);
         outcome
@@ -161,7 +162,7 @@ impl Work {
     }
 }
 
-/// Sends numbered records until told to stop; returns them with the offsets that they got.
+/// Sends numbered records until stopped. Returns them with their assigned offsets.
 fn send(topic: &str, mut sender: Sender, work: &Work) -> Result<Vec<Record>, Problem> {
     let mut records = Vec::new();
     while !work.ended.load(Ordering::Relaxed) {
@@ -181,7 +182,8 @@ fn send(topic: &str, mut sender: Sender, work: &Work) -> Result<Vec<Record>, Pro
     for ((record, answer), number) in records.iter_mut().zip(sender.close()?).zip(0..) {
         record.offset = match answer?.offset {
             offset @ 0.. => offset,
-            // It was sent again, and the broker said no more than that it has it: each partition has every fourth, in order.
+            // The broker acknowledged a retry as a duplicate, without an offset. Derive it from the round-robin
+            // partitioning.
             _ => number / i64::from(PARTITIONS),
         };
     }
@@ -195,11 +197,11 @@ fn read(reader: &BaseConsumer, work: &Work) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Takes a record if one is there.
+/// Polls once and stores the record, if any.
 fn take(reader: &BaseConsumer, work: &Work) -> Result<(), Problem> {
     match reader.poll(Duration::from_millis(100)) {
         Some(Ok(message)) => work.seen().add(Record::read(&message)),
-        // The broker is away; librdkafka comes back by itself.
+        // The broker is restarting. librdkafka reconnects automatically.
         Some(Err(error))
             if matches!(
                 error.rdkafka_error_code(),

@@ -13,17 +13,19 @@ use crate::record::{Record, by_partition, now_ms, same};
 
 pub const PARTITIONS: i32 = 6;
 
-/// Who has which partitions.
+/// Assigned partitions by member name.
 pub type Shares = BTreeMap<String, BTreeSet<i32>>;
 
 /// A group's state, protocol, and each member's client id and host.
 pub type Described = (String, String, Vec<(String, String)>);
 
-/// Members come and go; `settle` waits for the group to be stable, `expect_round` checks who reads what.
+/// A consumer group fixture. After a membership change, `settle` waits for the rebalance and `expect_round` checks each
+/// member's records.
 pub struct Scene<'a> {
     pub group: String,
     pub topic: String,
-    /// Whether the group is to be one of KIP-848 now. The library describes classic groups only, and does not find it then.
+    /// Whether the group should currently use KIP-848. The library describes only classic groups, so it then reports
+    /// the group as missing.
     pub is_consumer_group: bool,
     cluster: &'a Cluster,
     members: BTreeMap<String, Member>,
@@ -43,7 +45,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// These settings, and the group's name.
+    /// Adds `group.id` to the given settings.
     pub fn settings(&self, own: Settings<'_>) -> Vec<(String, String)> {
         let group = [("group.id", self.group.as_str())];
         let all = group.iter().chain(own);
@@ -61,7 +63,7 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
-    /// A member on a thread leaves its group, one in its own process is killed.
+    /// Removes a member: a thread leaves the group, and a child process is killed.
     pub fn end(&mut self, name: &str) {
         self.members.remove(name);
     }
@@ -70,7 +72,7 @@ impl<'a> Scene<'a> {
         self.members.get(name).map_or_else(Vec::new, Member::drain_revoked)
     }
 
-    /// The group; nothing if there is none of this name.
+    /// Returns `None` if the group does not exist.
     pub fn describe(&self) -> Result<Option<Described>, Problem> {
         let consumer = self.cluster.consumer(&[])?;
         let found = again(|| consumer.fetch_group_list(Some(&self.group), patience()))?;
@@ -127,7 +129,7 @@ impl<'a> Scene<'a> {
             .collect())
     }
 
-    /// Produces a round of records; each comes once, to the member that has its partition, and is committed.
+    /// Produces a round of records, and checks that each is consumed once by its partition's owner and committed.
     pub fn expect_round(&mut self, shares: &Shares) -> Result<(), Problem> {
         let expected = self.produce_round()?;
         let mut found = BTreeMap::<&String, Vec<Record>>::new();

@@ -1,4 +1,5 @@
-//! Transactions. Each check ends with one that commits on all partitions, so a record too many is read before its end.
+//! Transactions. Each check ends with a committed transaction on all partitions, so any extra record appears before the
+//! expected ones end.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ const UNCOMMITTED: &str = "read_uncommitted";
 const LONG_TIMEOUT_MS: u32 = 900_000;
 const SHORTEST_TIMEOUT_MS: u32 = 2_000;
 const LONGEST_TIMEOUT_MS: u32 = 64_000;
-/// Records of one transaction of the copy loop.
+/// Records per transaction in the consume-transform-produce loop.
 const COPIED: usize = 30;
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -37,7 +38,7 @@ pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
     }
 }
 
-/// Two producers write among each other to three partitions; each commits once and aborts once.
+/// Two producers interleave writes to three partitions. Each commits once and aborts once.
 fn commit_abort(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("commit-abort", 3, &[])?;
     let mut a = Transactor::new(cluster, &topic, "a", LONG_TIMEOUT_MS)?;
@@ -55,7 +56,7 @@ fn commit_abort(cluster: &Cluster) -> Outcome {
     expect(cluster, &topic, COMMITTED, kept)
 }
 
-/// What is committed behind an open transaction waits for it.
+/// Records committed after the start of an open transaction stay invisible until it ends.
 fn open(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("open", 1, &[])?;
     let mut a = Transactor::new(cluster, &topic, "a", LONG_TIMEOUT_MS)?;
@@ -75,7 +76,7 @@ fn open(cluster: &Cluster) -> Outcome {
     same(&held, &poll(&reader, held.len())?)
 }
 
-/// A second producer with the id aborts what the first has open, and the first can do no more.
+/// A second producer with the same transactional id fences the first and aborts its open transaction.
 fn fencing(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("fencing", 2, &[])?;
     let mut old = Transactor::new(cluster, &topic, "same", LONG_TIMEOUT_MS)?;
@@ -87,12 +88,12 @@ fn fencing(cluster: &Cluster) -> Outcome {
     expect(cluster, &topic, COMMITTED, kept)
 }
 
-/// The broker aborts a transaction whose time is up, which lets readers go on.
+/// The broker aborts a transaction that times out, which unblocks read_committed consumers.
 fn timeout(cluster: &Cluster, ms: u32) -> Outcome {
     let topic = cluster.topic(&format!("timeout-{ms}"), 1, &[])?;
     let mut slow = Transactor::new(cluster, &topic, "slow", ms)?;
     match slow.send(&samples(1, 10, 1)) {
-        // On a busy machine the time is up before the records are written.
+        // On a busy machine the transaction can time out before the records are written.
         Err(_) if ms < LONGEST_TIMEOUT_MS => return timeout(cluster, 2 * ms),
         sent => sent?,
     };
@@ -104,7 +105,7 @@ fn timeout(cluster: &Cluster, ms: u32) -> Outcome {
     Ok(format!("{detail} after {ms} ms"))
 }
 
-/// Offsets move with their transaction: the next member reads again what an aborted one had read.
+/// Offsets commit with their transaction: after an abort, the next group member rereads the same records.
 fn copy(cluster: &Cluster) -> Outcome {
     let (from, to) = (cluster.topic("copy-from", 1, &[])?, cluster.topic("copy-to", 1, &[])?);
     let originals = cluster.send(&from, &samples(1, 3 * COPIED, 1), &[])?;
@@ -127,13 +128,13 @@ fn copy(cluster: &Cluster) -> Outcome {
         } else {
             copier.abort()?;
         }
-        // This waits for offsets that are pending.
+        // This call waits for pending transactional offsets.
         equal(vec![kept.len() as i64], committed(&member, &from, 1)?, "committed")?;
     }
     expect(cluster, &to, COMMITTED, kept)
 }
 
-/// A reader finds these records first.
+/// Checks that a consumer at this isolation level reads `records` first.
 fn expect(cluster: &Cluster, topic: &str, isolation: &str, mut records: Vec<Record>) -> Outcome {
     records.sort();
     same(
@@ -152,7 +153,7 @@ fn reader(cluster: &Cluster, topic: &str, isolation: &str) -> Result<BaseConsume
     Ok(consumer)
 }
 
-/// The library leaves it to the program to repeat a call whose error says that it may.
+/// Retries a transaction call on retriable errors, which librdkafka leaves to the application.
 fn repeated(call: impl Fn() -> KafkaResult<()>) -> KafkaResult<()> {
     let end = Instant::now() + patience();
     loop {
@@ -163,7 +164,7 @@ fn repeated(call: impl Fn() -> KafkaResult<()>) -> KafkaResult<()> {
     }
 }
 
-/// A producer with a transactional id. A transaction begins with the first record after the last one's end.
+/// A transactional producer. `send` begins a transaction if none is open.
 struct Transactor {
     sender: Sender,
     topic: String,
@@ -175,7 +176,8 @@ impl Transactor {
         let (id, timeout) = (format!("{topic}-{name}"), timeout_ms.to_string());
         let sender = cluster.producer(&[("transactional.id", &id), ("transaction.timeout.ms", &timeout)])?;
         repeated(|| sender.library().init_transactions(patience()))?;
-        // Else it asks for the topic's partitions only at its next look round, up to a second after the first record.
+        // Prefetch the metadata. Otherwise librdkafka delays the first record by up to a second, until its next topic
+        // scan.
         again(|| sender.library().client().fetch_metadata(Some(topic), patience()))?;
         Ok(Self {
             sender,
@@ -184,7 +186,7 @@ impl Transactor {
         })
     }
 
-    /// Waits for the answers, and returns the records with the offsets that they got.
+    /// Sends the records, waits for delivery, and returns them with their offsets.
     fn send(&mut self, records: &[Record]) -> Result<Vec<Record>, Problem> {
         if !std::mem::replace(&mut self.is_open, true) {
             self.sender.library().begin_transaction()?;

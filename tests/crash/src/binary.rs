@@ -1,14 +1,14 @@
-//! Where the binary is.
+//! Locates the `weir` binary.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// The binary named by `WEIR_BIN`; else that of the workspace, built first if its sources are newer. In the same profile as
-/// the test, so that nothing is built twice.
+/// Returns `WEIR_BIN` if set. Otherwise builds the workspace's binary, in the test's profile so that nothing is built
+/// twice.
 pub fn weir() -> Result<PathBuf, String> {
-    static FOUND: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    FOUND.get_or_init(find).clone()
+    static PATH: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    PATH.get_or_init(find).clone()
 }
 
 fn find() -> Result<PathBuf, String> {

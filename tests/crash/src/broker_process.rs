@@ -1,4 +1,4 @@
-//! The binary as a process: started, awaited, killed, and always reaped.
+//! Runs the broker as a child process, which is always reaped.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -10,37 +10,33 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A broker that is not ready by then is taken as broken.
-const READY_WITHIN: Duration = Duration::from_secs(60);
-/// A broker that was asked to stop must have.
-const STOP_WITHIN: Duration = Duration::from_secs(20);
-/// Bytes of its log that a failure shows.
-const LOG_TAIL: usize = 6000;
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How much of the broker's log a failure message includes.
+const LOG_TAIL_BYTES: usize = 6000;
 
-const SYNCS: &str = "trace=fsync,fdatasync,syncfs,sync_file_range,sync";
-const SYNCS_DO_NOTHING: &str = "inject=fsync,fdatasync,syncfs,sync_file_range,sync:retval=0";
+const TRACE_SYNCS: &str = "trace=fsync,fdatasync,syncfs,sync_file_range,sync";
+const SKIP_SYNCS: &str = "inject=fsync,fdatasync,syncfs,sync_file_range,sync:retval=0";
 
-/// How to start it.
+/// Options for starting a broker process.
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
-    /// Where its data lies.
     pub data_dir: PathBuf,
-    /// The file from which it reads the boot id.
+    /// The file from which the broker reads the machine's boot id.
     pub boot_id_file: PathBuf,
-    /// Where its standard error goes; grows with each start.
+    /// The file to which the broker's stderr is appended.
     pub log: PathBuf,
-    /// Properties.
     pub settings: Vec<(String, String)>,
-    /// Whether its syncs do nothing, which a test of durability must notice. Needs `strace`.
+    /// Turns every fsync into a no-op, which a durability test must detect. Requires `strace`.
     pub without_syncs: bool,
-    /// The most address space that it gets, in KiB.
+    /// Address space limit (`ulimit -v`).
     pub address_space_kib: Option<u64>,
-    /// How many files it may have open, where that is not the test's own limit.
+    /// Open file limit. `None` inherits the test's limit.
     pub open_files: Option<u64>,
 }
 
 impl BrokerOptions {
-    /// Gives the machine a new boot id, as a restart after a power cut has.
+    /// Simulates a reboot by writing a new boot id.
     pub fn reboot(&self) -> std::io::Result<()> {
         fs::write(
             &self.boot_id_file,
@@ -48,20 +44,19 @@ impl BrokerOptions {
         )
     }
 
-    /// The end of the log.
     pub fn log_tail(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();
-        String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_TAIL)..]).into_owned()
+        String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_TAIL_BYTES)..]).into_owned()
     }
 }
 
 /// A broker that was started, and may not be ready yet.
 #[derive(Debug)]
-pub struct Starting {
+pub struct StartingBroker {
     process: Process,
-    lines: Receiver<String>,
-    /// The first of them, once it was looked at.
-    line: Option<String>,
+    stdout_lines: Receiver<String>,
+    /// The first line of stdout, if `is_ready` has already received it.
+    ready_line: Option<String>,
     started: Instant,
 }
 
@@ -69,15 +64,14 @@ pub struct Starting {
 #[derive(Debug)]
 pub struct Broker {
     process: Process,
-    /// Where it serves Kafka's protocol.
+    /// Address of the Kafka listener.
     pub address: SocketAddr,
-    /// Its ready line.
-    line: String,
-    /// Where it serves its admin pages.
+    ready_line: String,
+    /// Address of the admin listener.
     pub admin: SocketAddr,
-    /// From exec to ready as it says itself.
+    /// Time from exec to ready, as reported by the broker.
     pub ready_in: Duration,
-    /// From before the fork to its line arriving.
+    /// Time from before the fork until the test received the ready line.
     pub started_in: Duration,
 }
 
@@ -93,7 +87,7 @@ impl Drop for Process {
 }
 
 /// Starts a broker without waiting for it.
-pub fn start(binary: &Path, options: &BrokerOptions) -> Result<Starting, String> {
+pub fn start(binary: &Path, options: &BrokerOptions) -> Result<StartingBroker, String> {
     let with = if options.without_syncs {
         " with strace, which must be installed"
     } else {
@@ -108,9 +102,10 @@ pub fn start(binary: &Path, options: &BrokerOptions) -> Result<Starting, String>
     writeln!(log, "--- start").map_err(io)?;
     let mut command = if options.without_syncs {
         let mut strace = Command::new("strace");
-        // The tracer is a grandchild: the process that is started becomes the broker itself, and is killed as such.
+        // With -D the tracer runs as a grandchild, so the child process is the broker itself and can be killed
+        // directly.
         strace.args(["-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null"]);
-        strace.args(["-e", SYNCS, "-e", SYNCS_DO_NOTHING]).arg(binary);
+        strace.args(["-e", TRACE_SYNCS, "-e", SKIP_SYNCS]).arg(binary);
         strace
     } else if let Some(kib) = options.address_space_kib {
         let mut shell = Command::new("sh");
@@ -142,8 +137,8 @@ pub fn start(binary: &Path, options: &BrokerOptions) -> Result<Starting, String>
         .map_err(io)?;
     let mut process = Process(child);
     let stdout = process.0.stdout.take().ok_or("the broker's output is not a pipe")?;
-    let (sender, lines) = mpsc::channel();
-    // Ends with the process, whose output it reads to its end.
+    let (sender, stdout_lines) = mpsc::channel();
+    // This thread ends when the process closes its stdout.
     std::thread::spawn(move || {
         BufReader::new(stdout)
             .lines()
@@ -151,79 +146,83 @@ pub fn start(binary: &Path, options: &BrokerOptions) -> Result<Starting, String>
             .try_for_each(|line| sender.send(line))
             .ok()
     });
-    Ok(Starting {
+    Ok(StartingBroker {
         process,
-        lines,
-        line: None,
+        stdout_lines,
+        ready_line: None,
         started,
     })
 }
 
-impl Starting {
-    /// Waits until it says that it is ready.
+impl StartingBroker {
+    /// Waits until the broker prints its ready line.
     pub fn await_ready(self, options: &BrokerOptions) -> Result<Broker, String> {
-        let line = (self.line.map_or_else(|| self.lines.recv_timeout(READY_WITHIN), Ok))
-            .map_err(|_| format!("the broker did not become ready; its log ends:\n{}", options.log_tail()))?;
+        let ready_line = (self
+            .ready_line
+            .map_or_else(|| self.stdout_lines.recv_timeout(READY_TIMEOUT), Ok))
+        .map_err(|_| format!("the broker did not become ready; its log ends:\n{}", options.log_tail()))?;
         let started_in = self.started.elapsed();
         let (address, admin, ready_in) =
-            parse_ready(&line).ok_or_else(|| format!("not the line that says ready: {line}"))?;
+            parse_ready(&ready_line).ok_or_else(|| format!("not the line that says ready: {ready_line}"))?;
         Ok(Broker {
             process: self.process,
             address,
-            line,
+            ready_line,
             admin,
             ready_in,
             started_in,
         })
     }
 
-    /// Whether it has ended, and how.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    /// Returns `None` while the process is running.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.process.0.try_wait().ok().flatten()
     }
 
-    /// Whether it has said that it is ready: [`Starting::await_ready`] does not wait then.
+    /// Whether the ready line has arrived, so that [`StartingBroker::await_ready`] will not block.
     pub fn is_ready(&mut self) -> bool {
-        self.line = self.line.take().or_else(|| self.lines.try_recv().ok());
-        self.line.is_some()
+        self.ready_line = self.ready_line.take().or_else(|| self.stdout_lines.try_recv().ok());
+        self.ready_line.is_some()
     }
 
-    /// Ends it at once, wherever it is.
+    /// Sends SIGKILL.
     pub fn kill(self) {
         drop(self);
     }
 }
 
 impl Broker {
-    /// Ends it at once with SIGKILL.
+    /// Sends SIGKILL.
     pub fn kill(self) {
         drop(self);
     }
 
-    /// The address of one of several listeners.
+    /// Returns the address of the named listener.
     pub fn listener(&self, name: &str) -> Option<SocketAddr> {
-        let all = self.line.split(' ').find_map(|word| word.strip_prefix("listeners="))?;
+        let all = self
+            .ready_line
+            .split(' ')
+            .find_map(|word| word.strip_prefix("listeners="))?;
         let mut each = all.split(',').filter_map(|listener| listener.split_once("://"));
         each.find(|(known, _)| *known == name)?.1.parse().ok()
     }
 
-    /// Its process id.
     pub fn pid(&self) -> u32 {
         self.process.0.id()
     }
 
-    /// Asks it to stop, and waits for exit code 0.
+    /// Sends SIGTERM and waits for exit code 0.
     pub fn stop(self, options: &BrokerOptions) -> Result<(), String> {
-        self.stop_by(Signal::TERM, options)
+        self.stop_with(Signal::TERM, options)
     }
 
-    /// As [`Broker::stop`], with this signal.
-    pub fn stop_by(mut self, signal: Signal, options: &BrokerOptions) -> Result<(), String> {
+    /// Sends `signal` and waits for exit code 0.
+    pub fn stop_with(mut self, signal: Signal, options: &BrokerOptions) -> Result<(), String> {
         let child = &mut self.process.0;
         let pid = Pid::from_child(child);
         kill_process(pid, signal).map_err(|problem| problem.to_string())?;
-        let asked = Instant::now();
-        while asked.elapsed() < STOP_WITHIN {
+        let signalled_at = Instant::now();
+        while signalled_at.elapsed() < STOP_TIMEOUT {
             if let Some(status) = child.try_wait().map_err(|problem| problem.to_string())? {
                 return match status.success() {
                     true => Ok(()),
@@ -233,13 +232,13 @@ impl Broker {
             std::thread::sleep(Duration::from_millis(5));
         }
         Err(format!(
-            "did not stop within {STOP_WITHIN:?}; its log ends:\n{}",
+            "did not stop within {STOP_TIMEOUT:?}; its log ends:\n{}",
             options.log_tail()
         ))
     }
 
-    /// Whether it ended by itself, which it never should.
-    pub fn ended(&mut self) -> Option<String> {
+    /// Returns an error message if the broker has exited on its own.
+    pub fn unexpected_exit(&mut self) -> Option<String> {
         let status = self.process.0.try_wait().ok().flatten()?;
         Some(format!("the broker ended by itself with {status}"))
     }

@@ -1,4 +1,4 @@
-//! Several brokers that are one cluster, as processes: each can be killed, started again, and paused.
+//! A cluster of broker processes, each of which can be killed, restarted and paused.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,24 +20,24 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
 use crate::binary;
-use crate::broker_process::{Broker, BrokerOptions, Starting, start};
+use crate::broker_process::{Broker, BrokerOptions, StartingBroker, start};
 use crate::client::{Brokers, Connection, ProducerIdentity};
 use crate::ledger::Ledger;
 
-/// What has not come about by then never will.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a test waits for a condition before it fails.
+pub const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// What the brokers prove to each other.
+/// The shared secret with which the brokers authenticate each other.
 pub const SECRET: &str = "a secret of these brokers";
 
 /// A property and its value.
 pub type Setting = (&'static str, String);
 
-/// The brokers that run, by their ids.
+/// Client addresses of the running brokers, by node id.
 pub type Addresses = Arc<Mutex<BTreeMap<i32, SocketAddr>>>;
 
-/// Settings by which happens within a second what takes minutes else.
-pub fn hurried(_: i32) -> Vec<Setting> {
+/// Settings that run retention and preferred leader election within a second instead of minutes.
+pub fn short_intervals(_: i32) -> Vec<Setting> {
     vec![
         ("log.retention.check.interval.ms", "200".to_owned()),
         ("leader.imbalance.check.interval.seconds", "1".to_owned()),
@@ -55,32 +55,32 @@ pub fn without_tie_breakers() -> Setting {
     ("weir.tie.breakers.enable", "false".to_owned())
 }
 
-/// Brokers with the ids from 1 on.
+/// A cluster whose node ids start at 1.
 #[derive(Debug)]
 pub struct Cluster {
     dir: TempDir,
     options: Vec<BrokerOptions>,
     peers: Vec<SocketAddr>,
     brokers: Vec<Option<Broker>>,
-    /// Where those serve clients that run.
+    /// Client addresses of the running brokers.
     pub addresses: Addresses,
 }
 
 impl Cluster {
-    /// Starts so many brokers, each with settings of its own, and waits until all are ready.
+    /// Starts `nodes` brokers with per-node settings and waits until all are ready.
     pub fn start(nodes: i32, settings: impl Fn(i32) -> Vec<Setting>) -> Self {
         let mut cluster = Cluster::new(nodes, settings);
         cluster.start_together(&Vec::from_iter(1..=nodes));
         cluster
     }
 
-    /// So many brokers, of which none runs yet.
+    /// Configures `nodes` brokers without starting them.
     pub fn new(nodes: i32, settings: impl Fn(i32) -> Vec<Setting>) -> Self {
         let mut dir = tempfile::Builder::new()
             .prefix("weir-cluster-")
             .tempdir()
             .expect("a directory");
-        // Its logs are needed unless the test passes.
+        // Keep the broker logs unless the test passes.
         dir.disable_cleanup(true);
         for (file, content) in [("secret", SECRET), ("boot_id", "one")] {
             std::fs::write(dir.path().join(file), content).expect("a file");
@@ -98,34 +98,33 @@ impl Cluster {
         }
     }
 
-    /// How a broker is started the next time.
+    /// The options for the broker's next start.
     pub fn options(&mut self, id: i32) -> &mut BrokerOptions {
         &mut self.options[id as usize - 1]
     }
 
-    /// Where a broker listens for the others.
+    /// The address of the broker's inter-broker listener.
     pub fn peer_address(&self, id: i32) -> SocketAddr {
         self.peers[id as usize - 1]
     }
 
-    /// The ids of those that run.
+    /// The ids of the running brokers.
     pub fn running(&self) -> Vec<i32> {
         self.addresses.lock().keys().copied().collect()
     }
 
-    /// Kills all that run.
     pub fn kill_all(&mut self) {
         self.running().into_iter().for_each(|id| self.kill(id));
     }
 
-    /// New connections to all that run.
+    /// Opens a connection to every running broker.
     pub fn connect_all(&self) -> Brokers {
         let addresses = self.addresses.lock().clone();
         Brokers::open(addresses.into_values()).expect("brokers that run take connections")
     }
 
-    /// Runs a command of `weir` against a broker; what it printed.
-    pub fn tool(&self, at: i32, arguments: &[&str]) -> Result<String, String> {
+    /// Runs a `weir` command against broker `at` and returns its output.
+    pub fn run_cli(&self, at: i32, arguments: &[&str]) -> Result<String, String> {
         let mut command = Command::new(binary::weir()?);
         command
             .args(arguments)
@@ -135,93 +134,94 @@ impl Cluster {
         if output.status.success() { Ok(text) } else { Err(text) }
     }
 
-    /// Tries something until it succeeds.
-    pub fn await_that<T>(&self, what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
-        let (begun, dir) = (Instant::now(), self.dir().display());
+    /// Retries `attempt` until it succeeds. Panics after [`MAX_WAIT`].
+    pub fn wait_until<T>(&self, what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+        let (started, dir) = (Instant::now(), self.dir().display());
         loop {
             match attempt() {
                 Ok(done) => return done,
-                Err(why) => assert!(begun.elapsed() < PATIENCE, "{what}: not so, see {dir}: {why}"),
+                Err(why) => assert!(started.elapsed() < MAX_WAIT, "{what}: not so, see {dir}: {why}"),
             }
             sleep(Duration::from_millis(100));
         }
     }
 
-    /// Waits until a load has got a thousand more records acknowledged, and its groups have begun to commit.
+    /// Waits until 1,000 more records and at least one offset commit have been acknowledged.
     pub fn await_progress(&self, ledger: &Ledger) {
         let before = ledger.totals();
-        self.await_that("clients go on", || {
+        self.wait_until("clients go on", || {
             let now = ledger.totals();
-            let goes_on = now.acknowledged >= before.acknowledged + 1_000 && now.commits > 0;
-            goes_on.then_some(()).ok_or_else(|| format!("{before:?}, then {now:?}"))
+            let progressed = now.acknowledged >= before.acknowledged + 1_000 && now.commits > 0;
+            progressed
+                .then_some(())
+                .ok_or_else(|| format!("{before:?}, then {now:?}"))
         });
     }
 
-    /// Waits until each broker says that no partition lacks anything, and that any node can be spared.
-    pub fn await_whole(&self) {
+    /// Waits until every broker reports that no partition is degraded and that any node is safe to stop.
+    pub fn await_healthy(&self) {
         let nodes = self.brokers.len();
         for id in 1..=nodes as i32 {
-            self.await_that("the cluster is whole", || {
-                let status = self.tool(id, &["cluster", "status", "--output", "json"])?;
+            self.wait_until("the cluster is whole", || {
+                let status = self.run_cli(id, &["cluster", "status", "--output", "json"])?;
                 let status: String = status.split_whitespace().collect();
-                let is_whole =
+                let is_healthy =
                     status.contains(r#""lacking":[]"#) && status.matches(r#""needed_by":[]"#).count() == nodes;
-                is_whole.then_some(()).ok_or(status)
+                is_healthy.then_some(()).ok_or(status)
             });
         }
     }
 
-    /// Where one that runs serves clients.
-    pub fn any(&self) -> SocketAddr {
+    /// The client address of any running broker.
+    pub fn any_addr(&self) -> SocketAddr {
         *self.addresses.lock().values().next().expect("one runs")
     }
 
-    /// A new idempotent producer.
-    pub fn identity(&self) -> ProducerIdentity {
-        let any = Connection::open(self.any());
+    /// Allocates an id for a new idempotent producer.
+    pub fn new_producer(&self) -> ProducerIdentity {
+        let any = Connection::open(self.any_addr());
         any.and_then(|mut any| any.init_producer_id()).expect("an answer")
     }
 
-    /// Where its data and logs are.
+    /// The directory with the brokers' data and logs.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// Where a broker that runs serves clients.
+    /// The client address of a running broker.
     pub fn address(&self, id: i32) -> SocketAddr {
         self.broker(id).address
     }
 
-    /// Where it tells its metrics.
+    /// The address of the broker's admin listener, which serves metrics.
     pub fn admin(&self, id: i32) -> SocketAddr {
         self.broker(id).admin
     }
 
-    /// A new connection to a broker that runs.
+    /// Opens a connection to a running broker.
     pub fn connect(&self, id: i32) -> Connection {
         Connection::open(self.address(id)).expect("a broker that runs takes connections")
     }
 
-    /// Kills a broker.
     pub fn kill(&mut self, id: i32) {
         self.addresses.lock().remove(&id);
         self.brokers[id as usize - 1].take().expect("it runs").kill();
     }
 
-    /// Stops a broker in order.
-    pub fn end(&mut self, id: i32) {
-        let place = id as usize - 1;
-        let broker = self.brokers[place].take().expect("it runs");
-        broker.stop(&self.options[place]).expect("it stops in order");
+    /// Shuts a broker down gracefully.
+    pub fn stop_node(&mut self, id: i32) {
+        let index = id as usize - 1;
+        let broker = self.brokers[index].take().expect("it runs");
+        broker.stop(&self.options[index]).expect("it stops in order");
         self.addresses.lock().remove(&id);
     }
 
-    /// Starts one again that was killed.
+    /// Starts a stopped or killed broker and waits until it is ready.
     pub fn restart(&mut self, id: i32) {
         self.start_together(&[id]);
     }
 
-    /// Starts several, which may need each other to become ready.
+    /// Starts several brokers concurrently, because they may need each other to become ready.
     pub fn start_together(&mut self, ids: &[i32]) {
         let starting: Vec<_> = ids.iter().map(|id| self.launch(*id)).collect();
         for (id, starting) in ids.iter().zip(starting) {
@@ -229,44 +229,44 @@ impl Cluster {
         }
     }
 
-    /// Starts one without waiting for it.
-    pub fn launch(&self, id: i32) -> Starting {
+    /// Starts a broker without waiting until it is ready.
+    pub fn launch(&self, id: i32) -> StartingBroker {
         start(&binary::weir().expect("the binary"), &self.options[id as usize - 1]).expect("it starts")
     }
 
-    /// Waits for one that was launched, which runs from then on.
-    pub fn await_ready(&mut self, id: i32, starting: Starting) {
-        let place = id as usize - 1;
-        let options = &self.options[place];
+    /// Waits until a launched broker is ready, and registers it as running.
+    pub fn await_ready(&mut self, id: i32, starting: StartingBroker) {
+        let index = id as usize - 1;
+        let options = &self.options[index];
         let broker = starting.await_ready(options).expect("it is ready");
         self.addresses.lock().insert(id, broker.address);
-        self.brokers[place] = Some(broker);
+        self.brokers[index] = Some(broker);
     }
 
     /// Waits until each partition is led by its first replica.
-    pub fn await_first_leaders(&self) {
-        let begun = Instant::now();
+    pub fn await_preferred_leaders(&self) {
+        let started = Instant::now();
         let request = MetadataRequest::default().with_topics(None);
-        let mut any = Connection::open(self.any()).expect("a broker that runs takes connections");
+        let mut any = Connection::open(self.any_addr()).expect("a broker that runs takes connections");
         loop {
-            let answer = any.call(&request).expect("an answer");
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let response = any.call(&request).expect("an answer");
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             if partitions.all(|partition| partition.replica_nodes.first() == Some(&partition.leader_id)) {
                 return;
             }
-            assert!(begun.elapsed() < PATIENCE, "the lead does not go back: {answer:?}");
+            assert!(started.elapsed() < MAX_WAIT, "the lead does not go back: {response:?}");
             sleep(Duration::from_millis(50));
         }
     }
 
-    /// Holds a broker still: its connections stay.
+    /// Pauses a broker with SIGSTOP. Its connections stay open.
     pub fn pause(&self, id: i32) {
         let pid = self.signal(id, Signal::STOP);
-        // On a busy machine its threads go on for a moment.
+        // On a busy machine, the broker's threads keep running briefly after the signal.
         waitpid(Some(pid), WaitOptions::UNTRACED).expect("it is a child of this test");
     }
 
-    /// Lets one go on that was paused.
+    /// Resumes a paused broker.
     pub fn resume(&self, id: i32) {
         self.signal(id, Signal::CONT);
     }
@@ -277,42 +277,46 @@ impl Cluster {
         pid
     }
 
-    /// One that runs.
+    /// Panics if the broker is not running.
     pub fn broker(&self, id: i32) -> &Broker {
         self.brokers[id as usize - 1].as_ref().expect("it runs")
     }
 
-    /// A topic as a broker describes it.
+    /// Returns the topic's metadata from broker `at`.
     pub fn describe(&self, at: i32, topic: &str) -> MetadataResponseTopic {
         let name = TopicName(StrBytes::from_string(topic.to_owned()));
         let request = MetadataRequest::default()
             .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(name))]))
             .with_allow_auto_topic_creation(false);
-        let answer = self.connect(at).call(&request).expect("an answer");
-        answer.topics.into_iter().next().expect("the topic that was asked for")
+        let response = self.connect(at).call(&request).expect("an answer");
+        response
+            .topics
+            .into_iter()
+            .next()
+            .expect("the topic that was asked for")
     }
 
-    /// Waits until something is true of a topic as a broker describes it.
+    /// Waits until the topic's metadata from broker `at` satisfies `condition`.
     pub fn await_topic(
         &self,
         at: i32,
         topic: &str,
         what: &str,
-        is_so: impl Fn(&MetadataResponseTopic) -> bool,
+        condition: impl Fn(&MetadataResponseTopic) -> bool,
     ) -> MetadataResponseTopic {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let described = self.describe(at, topic);
-            if is_so(&described) {
+            if condition(&described) {
                 return described;
             }
             let dir = self.dir().display();
-            assert!(begun.elapsed() < PATIENCE, "{what}: not so, see {dir}: {described:?}");
+            assert!(started.elapsed() < MAX_WAIT, "{what}: not so, see {dir}: {described:?}");
             sleep(Duration::from_millis(50));
         }
     }
 
-    /// Stops all that run in order, and removes their data.
+    /// Shuts all running brokers down gracefully and deletes their data.
     pub fn stop(mut self) {
         self.dir.disable_cleanup(false);
         for (broker, options) in self.brokers.into_iter().zip(&self.options) {
@@ -345,8 +349,8 @@ fn options(dir: &Path, id: i32, peers: &[SocketAddr], more: Vec<Setting>) -> Bro
     }
 }
 
-/// Where the nodes of a cluster listen for each other. A free port of 127.0.0.1 could be gone before the broker asks for it; of these
-/// addresses nobody else has any, and the port is not one that the system gives out.
+/// Picks the inter-broker addresses. Another process could take a free port of 127.0.0.1 before the broker binds it, so
+/// each node gets its own loopback address and a port outside the ephemeral range.
 fn free_addresses(nodes: i32) -> Vec<SocketAddr> {
     static CLUSTERS: AtomicU8 = AtomicU8::new(0);
     let [.., high, low] = (std::process::id() % 62_500).to_be_bytes();
@@ -359,7 +363,7 @@ fn free_addresses(nodes: i32) -> Vec<SocketAddr> {
     (1..=nodes).map(address).collect()
 }
 
-/// Makes a topic whose partitions have so many replicas.
+/// Creates a topic with the given partition count and replication factor.
 pub fn create_topic(address: SocketAddr, name: &str, (partitions, replicas): (i32, i16), configs: &[(&str, &str)]) {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let configs = configs.iter().map(|(name, value)| {
@@ -375,14 +379,14 @@ pub fn create_topic(address: SocketAddr, name: &str, (partitions, replicas): (i3
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(30_000);
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        let answer = Connection::open(address)
+        let response = Connection::open(address)
             .and_then(|mut any| any.call(&request))
             .expect("an answer");
         // Kafka's admin client retries this too. On a busy machine an election takes longer than the broker waits.
-        if answer.topics[0].error_code != ResponseError::NotController.code() || begun.elapsed() > PATIENCE {
-            return assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+        if response.topics[0].error_code != ResponseError::NotController.code() || started.elapsed() > MAX_WAIT {
+            return assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         }
         sleep(Duration::from_millis(50));
     }

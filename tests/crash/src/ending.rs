@@ -1,12 +1,12 @@
-//! Threads of a test end with it.
+//! Stops a test's client threads when the test ends.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Sets the flag that ends a test's clients, also where the test fails: a scope waits for them.
+/// Sets the clients' stop flag on drop, so that `thread::scope` does not hang if the test panics.
 #[derive(Debug)]
-pub struct Ending<'e>(pub &'e AtomicBool);
+pub struct StopOnDrop<'e>(pub &'e AtomicBool);
 
-impl Drop for Ending<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }

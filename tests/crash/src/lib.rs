@@ -1,4 +1,5 @@
-//! The real binary under load, killed at random moments and after power cuts: does it keep what it acknowledged?
+//! Crash tests: run the real binary under load, kill it at random times or simulate power loss, and verify that no
+//! acknowledged write is lost.
 //!
 //! ```text
 //! load (threads of clients) → broker (a process) → killed → started again → check (reads everything, judges it)

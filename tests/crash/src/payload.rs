@@ -1,7 +1,7 @@
-//! The records of the load: each is unique, and says who wrote it and as which.
+//! The workload's records. Each is unique and contains its writer id and sequence number.
 //!
-//! Invariant: from a record's writer and sequence follow its key, its value and its size, so what is read back can be
-//! compared byte for byte without keeping what was sent.
+//! Key and value are a function of writer and sequence number, so records can be verified byte for byte without storing
+//! what was sent.
 
 use bytes::Bytes;
 use storage::compression::Codec;
@@ -14,7 +14,7 @@ const MAX_FILLER: u64 = 700;
 /// A writer's number, unique in a ledger.
 pub type WriterId = u32;
 
-/// The batch of `count` records of a writer from sequence `first` on.
+/// Builds a batch of `count` records, starting at sequence number `first`.
 pub fn batch(
     writer: WriterId,
     first: u64,
@@ -39,14 +39,14 @@ pub fn batch(
     batch.build()
 }
 
-/// Who wrote a record, and which of the writer's it is; or what is wrong with it.
+/// Returns a record's writer and sequence number, or an error if it is corrupt or not from the workload.
 pub fn identify(record: &Record) -> Result<(WriterId, u64), String> {
-    let stranger = || format!("at {}: a record that is not of the load", record.offset);
-    let bytes = record.value.as_ref().ok_or_else(stranger)?;
-    let text = std::str::from_utf8(bytes).map_err(|_| stranger())?;
+    let foreign = || format!("at {}: a record that is not of the load", record.offset);
+    let bytes = record.value.as_ref().ok_or_else(foreign)?;
+    let text = std::str::from_utf8(bytes).map_err(|_| foreign())?;
     let mut words = text.split(' ');
-    let writer: WriterId = words.next().and_then(|word| word.parse().ok()).ok_or_else(stranger)?;
-    let sequence: u64 = words.next().and_then(|word| word.parse().ok()).ok_or_else(stranger)?;
+    let writer: WriterId = words.next().and_then(|word| word.parse().ok()).ok_or_else(foreign)?;
+    let sequence: u64 = words.next().and_then(|word| word.parse().ok()).ok_or_else(foreign)?;
     if text != value(writer, sequence) || record.key.as_deref() != key(writer, sequence).as_deref().map(str::as_bytes) {
         return Err(format!(
             "at {}: record {sequence} of writer {writer} is damaged",

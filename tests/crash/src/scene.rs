@@ -1,4 +1,4 @@
-//! What a test of this crate stands on: the binary, a place for its files, and how failures are told.
+//! The fixture for single-broker tests: the binary, a temporary directory and failure reports.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,29 +7,27 @@ use tempfile::TempDir;
 
 use crate::binary;
 use crate::broker_process::{Broker, BrokerOptions, start};
-use crate::check::{Keeps, ReadBack, Report, check};
+use crate::check::{Guarantee, ReadBack, Report, check};
 use crate::ledger::Ledger;
 use crate::summary::Durations;
 
-/// A broker's files, the ledger of its load, and what was read back so far. Files stay when a test fails.
+/// A single broker's files, the workload's ledger, and the records read back so far. The files are kept if a test
+/// fails.
 #[derive(Debug)]
-pub struct Scene {
+pub struct Fixture {
     binary: PathBuf,
     dir: Option<TempDir>,
-    /// How the broker is started.
     pub options: BrokerOptions,
-    /// What the load did.
     pub ledger: Arc<Ledger>,
-    /// What was read.
     pub read_back: ReadBack,
-    /// From start to ready.
+    /// Startup times as measured by the test.
     pub restarts: Durations,
-    /// As the broker says.
+    /// Startup times as reported by the broker.
     pub ready_in: Durations,
 }
 
-impl Scene {
-    /// A broker without data, whose data will lie in `data_dir`, or beside its log.
+impl Fixture {
+    /// Prepares an empty broker. Its data goes to `data_dir`, or next to its log file.
     pub fn new(data_dir: Option<&Path>, settings: &[(&str, &str)], ledger: Ledger) -> Result<Self, String> {
         let io = |problem: std::io::Error| format!("cannot make a directory for the test: {problem}");
         let dir = tempfile::Builder::new().prefix("weir-crash-").tempdir().map_err(io)?;
@@ -46,7 +44,7 @@ impl Scene {
             open_files: None,
         };
         options.reboot().map_err(io)?;
-        Ok(Scene {
+        Ok(Fixture {
             binary: binary::weir()?,
             dir: Some(dir),
             options,
@@ -65,7 +63,7 @@ impl Scene {
         Ok(broker)
     }
 
-    /// Starts the broker and kills it before it is ready, most likely.
+    /// Starts the broker and kills it after a short delay, usually during recovery.
     pub fn start_and_kill(&self, after: std::time::Duration) -> Result<(), String> {
         let starting = start(&self.binary, &self.options)?;
         std::thread::sleep(after);
@@ -73,24 +71,24 @@ impl Scene {
         Ok(())
     }
 
-    /// Checks a broker; a violation is an error.
-    pub fn check(&mut self, broker: &Broker, keeps: Keeps) -> Result<Report, String> {
-        let report = check(broker.address, &self.ledger, &mut self.read_back, keeps)
-            .map_err(|problem| self.tell(&problem.to_string()))?;
+    /// Verifies the broker against the ledger. Returns an error for any violation or loss.
+    pub fn check(&mut self, broker: &Broker, guarantee: Guarantee) -> Result<Report, String> {
+        let report = check(broker.address, &self.ledger, &mut self.read_back, guarantee)
+            .map_err(|problem| self.with_log(&problem.to_string()))?;
         let problems = report.problems();
         match problems.is_empty() {
             true => Ok(report),
-            false => Err(self.tell(&problems.join("\n"))),
+            false => Err(self.with_log(&problems.join("\n"))),
         }
     }
 
-    /// A problem with the end of the broker's log.
-    pub fn tell(&self, problem: &str) -> String {
+    /// Appends the end of the broker's log to an error message.
+    pub fn with_log(&self, problem: &str) -> String {
         format!("{problem}\nthe broker's log ends:\n{}", self.options.log_tail())
     }
 
-    /// Leaves the files where they are, and says where.
-    pub fn keep(&mut self) -> String {
+    /// Keeps the temporary directory and returns a message with its path.
+    pub fn keep_files(&mut self) -> String {
         match self.dir.take() {
             Some(dir) => format!("the broker's log and data are in {}", dir.keep().display()),
             None => String::new(),

@@ -1,10 +1,10 @@
-//! What a run says at its end, and what its environment says at its start.
+//! Test parameters from environment variables, and the summary that a test prints.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A number from the environment, or its default. Something else than a number is a mistake that should be seen.
+/// Parses an environment variable, or returns `default` if it is unset. Panics on an invalid value.
 pub fn from_env<T: FromStr>(name: &str, default: T) -> T {
     match std::env::var(name) {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")),
@@ -12,17 +12,15 @@ pub fn from_env<T: FromStr>(name: &str, default: T) -> T {
     }
 }
 
-/// Least, median and greatest of some durations.
+/// Duration samples, displayed as minimum/median/maximum.
 #[derive(Debug, Clone, Default)]
 pub struct Durations(Vec<Duration>);
 
 impl Durations {
-    /// One more.
     pub fn push(&mut self, duration: Duration) {
         self.0.push(duration);
     }
 
-    /// All of another.
     pub fn extend(&mut self, other: &Durations) {
         self.0.extend_from_slice(&other.0);
     }
@@ -41,8 +39,8 @@ impl fmt::Display for Durations {
     }
 }
 
-/// Writes a line to standard error, past the capture of the test runner: how much was tested should be seen.
-pub fn say(line: &str) {
+/// Prints a line to stderr, bypassing the test runner's capture, so that passing tests show how much they covered.
+pub fn print_status(line: &str) {
     use std::io::Write;
     // In one write, because several processes may share the stream.
     let _ = std::io::stderr().write_all(format!("{line}\n").as_bytes());

@@ -1,20 +1,20 @@
-//! System calls of a running process that fail, by `strace`.
+//! Injects system call errors into a running process with `strace`.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// From its start until `strace` has hold of all threads.
-const ATTACH_WITHIN: Duration = Duration::from_secs(10);
+/// Maximum time for `strace` to attach to all threads.
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// They fail until it is dropped.
+/// Makes system calls fail until this guard is dropped.
 #[derive(Debug)]
 pub struct FailingCalls(Child);
 
 impl FailingCalls {
-    /// These calls of a process answer this error (`pwritev,pwritev2,pwrite64`, `EIO`).
-    pub fn of(pid: u32, calls: &str, error: &str) -> Result<Self, String> {
+    /// Makes `calls` (such as `pwritev,pwrite64`) fail with `error` (such as `EIO`) in process `pid`.
+    pub fn inject(pid: u32, calls: &str, error: &str) -> Result<Self, String> {
         let strace = Command::new("strace")
             .args(["-f", "-qq", "-o", "/dev/null", "-p", &pid.to_string()])
             .args([
@@ -29,7 +29,7 @@ impl FailingCalls {
         let strace = FailingCalls(strace.map_err(|problem| format!("strace, which must be installed: {problem}"))?);
         let began = Instant::now();
         while !is_traced(pid) {
-            if began.elapsed() > ATTACH_WITHIN {
+            if began.elapsed() > ATTACH_TIMEOUT {
                 return Err("strace does not get hold of the broker".to_owned());
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -51,7 +51,7 @@ fn is_traced(pid: u32) -> bool {
 
 impl Drop for FailingCalls {
     fn drop(&mut self) {
-        // It lets go of the process.
+        // On SIGTERM, strace detaches from the process.
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
         let _ = self.0.wait();
     }

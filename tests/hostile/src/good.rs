@@ -1,4 +1,4 @@
-//! Clients that behave: what they see is what counts.
+//! Well-behaved clients, whose errors and latencies decide whether a test passes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,70 +18,69 @@ use storage::record_batch::BatchBuilder;
 
 use crate::latency::Latencies;
 
-/// The topic of the good clients.
 pub const TOPIC: &str = "good";
 const GROUP: &str = "good";
-/// Who waits longer is not served.
-pub const TOO_LONG: Duration = Duration::from_secs(5);
-/// What a fetch may wait by its own wish.
+/// A slower request counts as a failure.
+pub const MAX_LATENCY: Duration = Duration::from_secs(5);
+/// The consumer's `fetch.max.wait.ms`.
 const MAX_WAIT_MS: i32 = 500;
-const SMALL: usize = 200;
-/// Larger than what has a part of the memory for requests to itself.
-const LARGE: usize = 400_000;
+const SMALL_BYTES: usize = 200;
+/// Too large for the part of the request memory that is reserved for small requests.
+const LARGE_BYTES: usize = 400_000;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
-/// What the good clients saw since somebody looked last.
+/// The good clients' latencies and errors since the last [`GoodClients::take`].
 #[derive(Debug, Default, Clone)]
-pub struct Seen {
-    /// acks=all, of small and large batches.
+pub struct ClientStats {
+    /// Small batches, with acks=all.
     pub produces: Latencies,
-    /// As above, of large batches alone.
-    pub large: Latencies,
+    /// Large batches, with acks=all.
+    pub large_produces: Latencies,
     /// Heartbeats and commits.
     pub group: Latencies,
-    /// From the connect to the second answer.
+    /// Time to connect and complete ApiVersions and Metadata.
     pub connects: Latencies,
     /// Records read.
     pub records: u64,
-    /// What went wrong.
+    /// Errors and slow requests.
     pub problems: Vec<String>,
 }
 
-/// Good clients at work, until they are dropped.
+/// Client threads that run until this is dropped.
 #[derive(Debug)]
 pub struct GoodClients {
-    seen: Arc<Mutex<Seen>>,
+    stats: Arc<Mutex<ClientStats>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
-type Client = fn(SocketAddr, &Watch) -> Result<(), ClientError>;
+type Client = fn(SocketAddr, &Monitor) -> Result<(), ClientError>;
 
-/// What a client shares with who looks at it.
-struct Watch {
-    seen: Arc<Mutex<Seen>>,
+/// State shared between a client thread and the test.
+struct Monitor {
+    stats: Arc<Mutex<ClientStats>>,
     stop: Arc<AtomicBool>,
 }
 
-impl Watch {
-    fn goes_on(&self) -> bool {
+impl Monitor {
+    fn is_running(&self) -> bool {
         !self.stop.load(Ordering::Relaxed)
     }
 
-    /// Does something, and notes how long it took, beyond what it may take.
+    /// Runs a request and records its latency minus `allowed`.
     fn timed<T>(
         &self,
         what: &str,
         allowed: Duration,
-        of: impl Fn(&mut Seen) -> &mut Latencies,
+        of: impl Fn(&mut ClientStats) -> &mut Latencies,
         act: impl FnOnce() -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         let began = Instant::now();
         let done = act();
         let took = began.elapsed().saturating_sub(allowed);
-        let mut seen = self.seen.lock();
+        let mut seen = self.stats.lock();
         of(&mut seen).push(took);
-        if took >= TOO_LONG {
+        if took >= MAX_LATENCY {
             seen.problems.push(format!("{what} took {took:?}"));
         }
         done
@@ -89,7 +88,7 @@ impl Watch {
 }
 
 impl GoodClients {
-    /// Makes their topic and starts them.
+    /// Creates the topic and starts the clients.
     pub fn start(address: SocketAddr) -> Result<Self, String> {
         let topic = NewTopic {
             name: TOPIC,
@@ -102,7 +101,7 @@ impl GoodClients {
         });
         created.map_err(|problem| problem.to_string())?;
         let mut clients = GoodClients {
-            seen: Arc::default(),
+            stats: Arc::default(),
             stop: Arc::default(),
             threads: Vec::new(),
         };
@@ -110,18 +109,18 @@ impl GoodClients {
             ("a producer", produce_small),
             ("a producer of large batches", produce_large),
             ("a consumer", consume),
-            ("a member", be_member),
+            ("a member", run_group_member),
             ("a new client", connect),
         ];
         for (who, run) in all {
-            let watch = Watch {
-                seen: clients.seen.clone(),
+            let monitor = Monitor {
+                stats: clients.stats.clone(),
                 stop: clients.stop.clone(),
             };
             let thread = move || {
-                while watch.goes_on() {
-                    if let Err(problem) = run(address, &watch) {
-                        watch.seen.lock().problems.push(format!("{who}: {problem}"));
+                while monitor.is_running() {
+                    if let Err(problem) = run(address, &monitor) {
+                        monitor.stats.lock().problems.push(format!("{who}: {problem}"));
                         std::thread::sleep(Duration::from_millis(200));
                     }
                 }
@@ -131,14 +130,14 @@ impl GoodClients {
         Ok(clients)
     }
 
-    /// Whether the member is not in its group yet.
+    /// Whether the group member has yet to complete a heartbeat.
     pub fn has_no_member(&self) -> bool {
-        self.seen.lock().group.is_empty()
+        self.stats.lock().group.is_empty()
     }
 
-    /// What they saw since the last call.
-    pub fn take(&self) -> Seen {
-        std::mem::take(&mut *self.seen.lock())
+    /// Returns and resets the statistics.
+    pub fn take(&self) -> ClientStats {
+        std::mem::take(&mut *self.stats.lock())
     }
 }
 
@@ -156,35 +155,40 @@ fn batch(bytes: usize) -> Bytes {
     batch.push(-1, None, Some(&vec![7; bytes]), &[]).build()
 }
 
-fn produce_small(address: SocketAddr, watch: &Watch) -> Result<(), ClientError> {
+fn produce_small(address: SocketAddr, monitor: &Monitor) -> Result<(), ClientError> {
     let mut client = Connection::open(address)?;
-    while watch.goes_on() {
-        let produce = || client.produce(TOPIC, 0, batch(SMALL), Acks::All);
-        watch.timed("a produce", Duration::ZERO, |seen| &mut seen.produces, produce)?;
+    while monitor.is_running() {
+        let produce = || client.produce(TOPIC, 0, batch(SMALL_BYTES), Acks::All);
+        monitor.timed("a produce", Duration::ZERO, |seen| &mut seen.produces, produce)?;
         std::thread::sleep(Duration::from_millis(2));
     }
     Ok(())
 }
 
-fn produce_large(address: SocketAddr, watch: &Watch) -> Result<(), ClientError> {
+fn produce_large(address: SocketAddr, monitor: &Monitor) -> Result<(), ClientError> {
     let mut client = Connection::open(address)?;
-    while watch.goes_on() {
-        let produce = || client.produce(TOPIC, 1, batch(LARGE), Acks::All);
-        watch.timed("a large produce", Duration::ZERO, |seen| &mut seen.large, produce)?;
+    while monitor.is_running() {
+        let produce = || client.produce(TOPIC, 1, batch(LARGE_BYTES), Acks::All);
+        monitor.timed(
+            "a large produce",
+            Duration::ZERO,
+            |seen| &mut seen.large_produces,
+            produce,
+        )?;
         std::thread::sleep(Duration::from_millis(50));
     }
     Ok(())
 }
 
-fn consume(address: SocketAddr, watch: &Watch) -> Result<(), ClientError> {
+fn consume(address: SocketAddr, monitor: &Monitor) -> Result<(), ClientError> {
     let mut client = Connection::open(address)?;
     let mut next = client.list_offset(TOPIC, 0, crash_tests::client::LATEST)?;
-    while watch.goes_on() {
+    while monitor.is_running() {
         let began = Instant::now();
         let fetched = client.fetch(TOPIC, 0, next, MAX_WAIT_MS)?;
         let took = began.elapsed();
-        let mut seen = watch.seen.lock();
-        if took >= TOO_LONG {
+        let mut seen = monitor.stats.lock();
+        if took >= MAX_LATENCY {
             seen.problems.push(format!("a fetch took {took:?}"));
         }
         for record in fetched.batches.iter().flat_map(|batch| &batch.records) {
@@ -197,7 +201,7 @@ fn consume(address: SocketAddr, watch: &Watch) -> Result<(), ClientError> {
     Ok(())
 }
 
-fn be_member(address: SocketAddr, watch: &Watch) -> Result<(), ClientError> {
+fn run_group_member(address: SocketAddr, monitor: &Monitor) -> Result<(), ClientError> {
     let mut client = Connection::open(address)?;
     let mut member = StrBytes::new();
     let (member, generation) = loop {
@@ -228,33 +232,33 @@ fn be_member(address: SocketAddr, watch: &Watch) -> Result<(), ClientError> {
         .with_protocol_type(Some(StrBytes::from_static_str("consumer")))
         .with_protocol_name(Some(StrBytes::from_static_str("range")))
         .with_assignments(vec![assignment]);
-    code("SyncGroup", client.call(&request)?.error_code)?;
+    check_code("SyncGroup", client.call(&request)?.error_code)?;
     let mut offset = 0;
-    while watch.goes_on() {
+    while monitor.is_running() {
         let request = HeartbeatRequest::default()
             .with_group_id(group())
             .with_generation_id(generation)
             .with_member_id(member.clone());
         let heartbeat = || client.call(&request);
-        let answer = watch.timed("a heartbeat", Duration::ZERO, |seen| &mut seen.group, heartbeat)?;
-        code("Heartbeat", answer.error_code)?;
-        // Of a group of its own: that of the member takes commits of members only.
+        let answer = monitor.timed("a heartbeat", Duration::ZERO, |seen| &mut seen.group, heartbeat)?;
+        check_code("Heartbeat", answer.error_code)?;
+        // Commit for a separate group, because an active group accepts commits only from its members.
         let committed = Committed {
             offset,
             metadata: "note".to_owned(),
         };
         let commit = || client.commit("good-offsets", TOPIC, &[0, 1], &committed);
-        watch.timed("a commit", Duration::ZERO, |seen| &mut seen.group, commit)?;
+        monitor.timed("a commit", Duration::ZERO, |seen| &mut seen.group, commit)?;
         offset += 1;
         std::thread::sleep(Duration::from_millis(20));
     }
     Ok(())
 }
 
-fn connect(address: SocketAddr, watch: &Watch) -> Result<(), ClientError> {
-    while watch.goes_on() {
+fn connect(address: SocketAddr, monitor: &Monitor) -> Result<(), ClientError> {
+    while monitor.is_running() {
         let connect = || Connection::open(address)?.describe_topics(Some(&[TOPIC]));
-        watch.timed("to connect and ask", Duration::ZERO, |seen| &mut seen.connects, connect)?;
+        monitor.timed("to connect and ask", Duration::ZERO, |seen| &mut seen.connects, connect)?;
         std::thread::sleep(Duration::from_millis(50));
     }
     Ok(())
@@ -264,7 +268,7 @@ fn group() -> GroupId {
     GroupId(StrBytes::from_static_str(GROUP))
 }
 
-fn code(api: &str, code: i16) -> Result<(), ClientError> {
+fn check_code(api: &str, code: i16) -> Result<(), ClientError> {
     match code {
         0 => Ok(()),
         code => Err(ClientError::Protocol(format!("{api}: error {code}"))),

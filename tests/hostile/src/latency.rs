@@ -1,4 +1,4 @@
-//! How long answers take.
+//! Latency percentiles.
 
 use std::time::Duration;
 
@@ -7,40 +7,36 @@ use std::time::Duration;
 pub struct Latencies(Vec<Duration>);
 
 impl Latencies {
-    /// Adds one.
     pub fn push(&mut self, took: Duration) {
         self.0.push(took);
     }
 
-    /// Adds all of another.
     pub fn extend(&mut self, other: &Latencies) {
         self.0.extend_from_slice(&other.0);
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The duration that so many in a thousand do not exceed; zero where there is none.
+    /// Returns a quantile in thousandths (990 is p99), or zero if there are no samples.
     pub fn per_mille(&self, per_mille: usize) -> Duration {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();
-        let place = (sorted.len() * per_mille).div_ceil(1000).max(1) - 1;
-        sorted.get(place).copied().unwrap_or_default()
+        let index = (sorted.len() * per_mille).div_ceil(1000).max(1) - 1;
+        sorted.get(index).copied().unwrap_or_default()
     }
 }
 
 impl std::fmt::Display for Latencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let ms = |duration: Duration| duration.as_secs_f64() * 1000.0;
-        let (p50, p99, most) = (self.per_mille(500), self.per_mille(990), self.per_mille(1000));
-        write!(f, "{:8.1} {:8.1} {:8.1}", ms(p50), ms(p99), ms(most))
+        let (p50, p99, max) = (self.per_mille(500), self.per_mille(990), self.per_mille(1000));
+        write!(f, "{:8.1} {:8.1} {:8.1}", ms(p50), ms(p99), ms(max))
     }
 }
 
@@ -49,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_share_that_is_not_exceeded() {
+    fn computes_percentiles() {
         let mut latencies = Latencies::default();
         assert_eq!(latencies.per_mille(990), Duration::ZERO);
         (1..=100).rev().for_each(|ms| latencies.push(Duration::from_millis(ms)));

@@ -1,4 +1,4 @@
-//! The real binary under attack over sockets, and on disks that fail, while well-behaved clients go on.
+//! Tests that the real binary keeps serving well-behaved clients under abusive traffic and disk failures.
 //!
 //! ```text
 //! attack (threads, other addresses) ─► broker (a process) ◄─ good clients (what they see, how long it takes)

@@ -1,11 +1,11 @@
-//! What the broker says of itself, and what the kernel says of it.
+//! Reads the broker's Prometheus metrics and its memory use from /proc.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Its metrics by series.
+/// Returns the broker's metrics by series.
 pub fn scrape(admin: SocketAddr) -> Result<BTreeMap<String, f64>, String> {
     let text = get(admin, "/metrics")?;
     let samples = text.lines().filter(|line| !line.starts_with('#'));
@@ -28,7 +28,7 @@ pub fn limits(admin: SocketAddr) -> Result<BTreeMap<String, u64>, String> {
         .collect())
 }
 
-/// One of its admin pages, head and all.
+/// Fetches a page from the admin listener, including the HTTP headers.
 pub fn get(admin: SocketAddr, path: &str) -> Result<String, String> {
     let ask = || -> std::io::Result<String> {
         let mut stream = TcpStream::connect(admin)?;
@@ -41,7 +41,7 @@ pub fn get(admin: SocketAddr, path: &str) -> Result<String, String> {
     ask().map_err(|problem| format!("no answer to {path}: {problem}"))
 }
 
-/// Bytes of memory of a process that are its own.
+/// The process's anonymous resident memory, in bytes.
 pub fn rss_anon(pid: u32) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;

@@ -1,64 +1,65 @@
-//! Who dials the port between nodes, and is none. The greeting's bytes are drawn in `broker/network/src/peers/handshake.rs`.
+//! A fake node that connects to the inter-broker port. The greeting's format is in
+//! `broker/network/src/peers/handshake.rs`.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
 
-use crash_tests::cluster::{Cluster, PATIENCE};
+use crash_tests::cluster::{Cluster, MAX_WAIT};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 use crate::raw::connect_from;
 
-/// Bytes of a greeting before the cluster's id, whose length is the last of them.
-const HEAD: usize = 83;
-const PURPOSE: usize = 9;
+/// Length of a greeting before the cluster id. The last of these bytes is the id's length.
+const HEADER_LEN: usize = 83;
+const PURPOSE_OFFSET: usize = 9;
 const NODE_ID: Range<usize> = 42..46;
-const PROOF: usize = 32;
-/// The last number of the loopback address from which strangers come.
-const FROM: u8 = 66;
+const PROOF_LEN: usize = 32;
+/// The last octet of the fake peers' loopback address.
+const SOURCE_OCTET: u8 = 66;
 
-/// What a connection is said to be for.
+/// The connection type declared in the greeting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Frames.
+    /// A one-way stream of frames.
     Stream = 1,
-    /// A question.
+    /// An RPC.
     Call = 2,
-    /// Requests of clients.
+    /// Forwarded client requests.
     Client = 3,
 }
 
-/// What a node says first.
+/// The first message of the peer handshake.
 #[derive(Debug, Clone)]
 pub struct Greeting(pub Vec<u8>);
 
 impl Greeting {
-    /// That of a real node, which dials the address of one that does not run.
-    pub fn overheard(cluster: &Cluster, stopped: i32) -> io::Result<Self> {
+    /// Captures a real node's greeting by listening on the address of a stopped node.
+    pub fn capture(cluster: &Cluster, stopped: i32) -> io::Result<Self> {
         let listener = TcpListener::bind(cluster.peer_address(stopped))?;
         listener.set_nonblocking(true)?;
         let hear = || Greeting::read(&mut listener.accept()?.0);
-        Ok(cluster.await_that("a node dials", || hear().map_err(|problem| problem.to_string())))
+        Ok(cluster.wait_until("a node dials", || hear().map_err(|problem| problem.to_string())))
     }
 
-    /// The same with another purpose and name.
-    pub fn changed(&self, purpose: Purpose, node_id: i32) -> Self {
+    /// Returns a copy with another purpose and node id.
+    pub fn with_sender(&self, purpose: Purpose, node_id: i32) -> Self {
         let mut bytes = self.0.clone();
-        bytes[PURPOSE] = purpose as u8;
+        bytes[PURPOSE_OFFSET] = purpose as u8;
         bytes[NODE_ID].copy_from_slice(&node_id.to_be_bytes());
         Greeting(bytes)
     }
 
-    /// The same from a node of the cluster with this id.
-    pub fn of_cluster(&self, id: &str) -> Self {
-        Greeting([&self.0[..HEAD - 1], &[id.len() as u8], id.as_bytes()].concat())
+    /// Returns a copy with another cluster id.
+    pub fn with_cluster_id(&self, id: &str) -> Self {
+        Greeting([&self.0[..HEADER_LEN - 1], &[id.len() as u8], id.as_bytes()].concat())
     }
 
-    /// Whether a node answers it, when it comes from where real nodes come from.
+    /// Whether the node at `to` responds to this greeting if it comes from the real nodes' source address.
     pub fn is_answered_at(&self, to: SocketAddr) -> bool {
         let answer = TcpStream::connect(to).and_then(|mut stream| {
-            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(MAX_WAIT))?;
             stream.write_all(&self.0)?;
             Greeting::read(&mut stream)
         });
@@ -66,86 +67,92 @@ impl Greeting {
     }
 
     fn read(stream: &mut TcpStream) -> io::Result<Self> {
-        let mut bytes = vec![0; HEAD];
+        let mut bytes = vec![0; HEADER_LEN];
         stream.read_exact(&mut bytes)?;
-        bytes.resize(HEAD + usize::from(bytes[HEAD - 1]), 0);
-        stream.read_exact(&mut bytes[HEAD..])?;
+        bytes.resize(HEADER_LEN + usize::from(bytes[HEADER_LEN - 1]), 0);
+        stream.read_exact(&mut bytes[HEADER_LEN..])?;
         Ok(Greeting(bytes))
     }
 }
 
-/// What both sides have said when it is for who dialled to prove itself.
+/// The handshake transcript at the point where the connecting side must authenticate.
 #[derive(Debug)]
 pub struct Challenge {
     greetings: [Greeting; 2],
-    /// The proof of who listens.
-    pub theirs: Vec<u8>,
+    /// The listening node's HMAC.
+    pub server_proof: Vec<u8>,
 }
 
 impl Challenge {
-    /// The proof of who takes this for the secret.
+    /// Computes the connecting side's HMAC with `secret`.
     pub fn proof(&self, secret: &str) -> Vec<u8> {
         let mut mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).expect("any length will do");
         for said in [&b"dials"[..], &self.greetings[0].0, &self.greetings[1].0] {
-            mac.update(&part(said));
+            mac.update(&length_prefixed(said));
         }
         mac.finalize().into_bytes().to_vec()
     }
 }
 
-/// Bytes behind their length: a frame, or a part of a question.
-pub fn part(bytes: &[u8]) -> Vec<u8> {
+/// Prefixes bytes with their length, as in a frame or a part of an RPC.
+pub fn length_prefixed(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }
 
-/// A connection to the port between nodes.
+/// A connection to the inter-broker port.
 #[derive(Debug)]
-pub struct Stranger(TcpStream);
+pub struct FakePeer(TcpStream);
 
-impl Stranger {
-    /// Connects, and says nothing.
+impl FakePeer {
+    /// Connects without sending anything.
     pub fn connect(to: SocketAddr) -> io::Result<Self> {
-        let stream = connect_from(to, FROM)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
-        Ok(Stranger(stream))
+        let stream = connect_from(to, SOURCE_OCTET)?;
+        stream.set_read_timeout(Some(MAX_WAIT))?;
+        stream.set_write_timeout(Some(MAX_WAIT))?;
+        Ok(FakePeer(stream))
     }
 
-    /// Connects, greets, and reads the answer.
+    /// Connects, sends the greeting, and reads the node's greeting and proof.
     pub fn greet(to: SocketAddr, greeting: &Greeting) -> io::Result<(Self, Challenge)> {
-        let mut stranger = Stranger::connect(to)?;
-        stranger.send(&greeting.0);
-        let greetings = [greeting.clone(), Greeting::read(&mut stranger.0)?];
-        let mut theirs = vec![0; PROOF];
-        stranger.0.read_exact(&mut theirs)?;
-        Ok((stranger, Challenge { greetings, theirs }))
+        let mut peer = FakePeer::connect(to)?;
+        peer.send(&greeting.0);
+        let greetings = [greeting.clone(), Greeting::read(&mut peer.0)?];
+        let mut server_proof = vec![0; PROOF_LEN];
+        peer.0.read_exact(&mut server_proof)?;
+        Ok((
+            peer,
+            Challenge {
+                greetings,
+                server_proof,
+            },
+        ))
     }
 
-    /// Sends as much as the node takes before it closes the connection.
+    /// Ignores write errors, because the node may close the connection at any point.
     pub fn send(&mut self, bytes: &[u8]) {
         _ = self.0.write_all(bytes);
     }
 
-    /// Asks a question, in JSON, and reads what is answered.
-    pub fn ask(&mut self, question: &str) -> io::Result<String> {
-        self.send(&[part(question.as_bytes()), part(&[])].concat());
+    /// Sends a JSON RPC request and returns the response.
+    pub fn call(&mut self, request: &str) -> io::Result<String> {
+        self.send(&[length_prefixed(request.as_bytes()), length_prefixed(&[])].concat());
         let mut length = [0; 4];
         self.0.read_exact(&mut length)?;
         io::read_to_string((&self.0).take(u32::from_be_bytes(length).into()))
     }
 
-    /// Waits for the node: whether it closes the connection without another byte.
-    pub fn is_turned_away(&self) -> bool {
+    /// Blocks until the node reacts. Returns whether it closed the connection without sending anything.
+    pub fn is_rejected(&self) -> bool {
         match self.0.peek(&mut [0]) {
             Ok(read) => read == 0,
             Err(problem) => problem.kind() != io::ErrorKind::WouldBlock,
         }
     }
 
-    /// The same without waiting.
-    pub fn was_turned_away(&self) -> bool {
+    /// Like `is_rejected`, without blocking.
+    pub fn is_closed(&self) -> bool {
         _ = self.0.set_nonblocking(true);
-        let was = self.is_turned_away();
+        let was = self.is_rejected();
         _ = self.0.set_nonblocking(false);
         was
     }

@@ -1,4 +1,4 @@
-//! Connections that keep to no protocol.
+//! Connections that send arbitrary bytes.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -9,7 +9,7 @@ use fuzz_bodies::schema::put_varint;
 use kafka_protocol::messages::ApiKey;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 
-/// Nothing waits longer, so that an attack ends.
+/// A short socket timeout, so that attacks stop promptly.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Connects from 127.0.0.`from`.
@@ -23,26 +23,25 @@ pub fn connect_from(to: SocketAddr, from: u8) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// A connection of an attacker, and bytes that wait for room.
+/// A socket, and the bytes that a non-blocking send has not written yet.
 #[derive(Debug)]
-pub struct Raw(TcpStream, Vec<u8>);
+pub struct RawClient(TcpStream, Vec<u8>);
 
-impl Raw {
-    /// Connects from 127.0.0.`from`, which is not where good clients are.
+impl RawClient {
+    /// Connects from 127.0.0.`from`. Good clients use 127.0.0.1.
     pub fn open(to: SocketAddr, from: u8) -> io::Result<Self> {
         let stream = connect_from(to, from)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Raw(stream, Vec::new()))
+        Ok(RawClient(stream, Vec::new()))
     }
 
-    /// Sends bytes as they are.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.write_all(bytes)
     }
 
-    /// Sends as much as there is room for: what is left from the call before, or else these bytes.
-    pub fn send_without_waiting(&mut self, bytes: &[u8]) {
+    /// Writes what fits in the socket buffer: the remainder of the previous call if there is one, otherwise `bytes`.
+    pub fn send_nonblocking(&mut self, bytes: &[u8]) {
         let left = std::mem::take(&mut self.1);
         let bytes = if left.is_empty() { bytes } else { &left };
         let _ = self.0.set_nonblocking(true);
@@ -58,18 +57,17 @@ impl Raw {
         let _ = self.0.set_nonblocking(false);
     }
 
-    /// Sends a request.
     pub fn request(&mut self, key: ApiKey, version: i16, body: &[u8]) -> io::Result<()> {
         self.send(&frame(key, version, body))
     }
 
-    /// The same by its number, which the codec need not know.
+    /// Sends a request by numeric API key, which the codec need not know.
     pub fn request_by_number(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<()> {
         self.send(&frame_by_number(key, version, body))
     }
 
-    /// Takes one answer, without its size.
-    pub fn answer(&mut self) -> io::Result<Vec<u8>> {
+    /// Reads one response and strips its size prefix.
+    pub fn read_response(&mut self) -> io::Result<Vec<u8>> {
         let mut size = [0; 4];
         self.0.read_exact(&mut size)?;
         let mut answer = vec![0; u32::from_be_bytes(size).min(1 << 26) as usize];
@@ -78,21 +76,21 @@ impl Raw {
     }
 }
 
-impl Raw {
-    /// Takes one answer, however long it takes, while `goes_on`.
-    pub fn answer_late(&mut self, goes_on: impl Fn() -> bool) -> io::Result<Vec<u8>> {
+impl RawClient {
+    /// Waits for one response for as long as `keep_waiting` returns true.
+    pub fn await_response(&mut self, keep_waiting: impl Fn() -> bool) -> io::Result<Vec<u8>> {
         loop {
             match self.0.peek(&mut [0]) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(_) => return self.answer(),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock && goes_on() => {}
+                Ok(_) => return self.read_response(),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock && keep_waiting() => {}
                 Err(error) => return Err(error),
             }
         }
     }
 }
 
-/// A request as it goes over the wire.
+/// Encodes a request with its size prefix and header.
 pub fn frame(key: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
     frame_by_number(key as i16, version, body)
 }
@@ -112,12 +110,12 @@ fn frame_by_number(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// A text with its length in two bytes.
+/// Encodes a Kafka string with a two-byte length.
 pub fn text(text: &str) -> Vec<u8> {
     [&(text.len() as i16).to_be_bytes()[..], text.as_bytes()].concat()
 }
 
-/// An array of these elements, with its count in four bytes.
+/// Encodes a Kafka array with a four-byte count.
 pub fn array(elements: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut count = 0_i32;
     let mut bytes = vec![0; 4];

@@ -1,4 +1,4 @@
-//! A filesystem of its own, mounted from a file: it can be filled, and break, without harm to others.
+//! Private filesystems that a test can fill or break without affecting anything else.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// An ext4 that is unmounted when it is dropped. Needs root, `mkfs.ext4`, `mount` and `umount`.
+/// A loop-mounted ext4 filesystem, unmounted on drop. Requires root, `mkfs.ext4`, `mount` and `umount`.
 #[derive(Debug)]
 pub struct SmallDisk {
     dir: TempDir,
@@ -14,7 +14,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Makes and mounts one of so many bytes. It becomes read-only at an error.
+    /// Creates and mounts a filesystem of `bytes` bytes that becomes read-only on errors.
     pub fn new(bytes: u64) -> Result<Self, String> {
         let dir = tempfile::Builder::new().prefix("weir-disk-").tempdir();
         let dir = dir.map_err(|problem| problem.to_string())?;
@@ -24,11 +24,10 @@ impl SmallDisk {
             File::create(disk.image())?.set_len(bytes)
         };
         make().map_err(|problem| problem.to_string())?;
-        tool("mkfs.ext4", &["-q", "-m", "0", &text(&disk.image())])?;
+        run_command("mkfs.ext4", &["-q", "-m", "0", &path_string(&disk.image())])?;
         disk.mount()
     }
 
-    /// Where it is mounted.
     pub fn mount_point(&self) -> PathBuf {
         self.dir.path().join("mount")
     }
@@ -38,13 +37,13 @@ impl SmallDisk {
     }
 
     fn mount(mut self) -> Result<Self, String> {
-        let (image, at) = (text(&self.image()), text(&self.mount_point()));
-        tool("mount", &["-o", "loop,errors=remount-ro", &image, &at])?;
+        let (image, at) = (path_string(&self.image()), path_string(&self.mount_point()));
+        run_command("mount", &["-o", "loop,errors=remount-ro", &image, &at])?;
         self.is_mounted = true;
         Ok(self)
     }
 
-    /// Takes all the room that is left, until the returned value is dropped.
+    /// Uses up all free space until the returned guard is dropped.
     pub fn fill(&self) -> Result<Filler, String> {
         let path = self.mount_point().join("filler");
         let mut file = File::create(&path).map_err(|problem| problem.to_string())?;
@@ -55,10 +54,10 @@ impl SmallDisk {
         Ok(Filler(path))
     }
 
-    /// Has the filesystem meet an error, as of a device: it is read-only from then on.
-    pub fn break_it(&self) -> Result<(), String> {
+    /// Triggers an ext4 error, as a failing device would. The filesystem becomes read-only.
+    pub fn trigger_error(&self) -> Result<(), String> {
         let mounts = std::fs::read_to_string("/proc/mounts").map_err(|problem| problem.to_string())?;
-        let at = text(&self.mount_point());
+        let at = path_string(&self.mount_point());
         let device = mounts
             .lines()
             .map(|line| line.split(' ').collect::<Vec<_>>())
@@ -69,12 +68,14 @@ impl SmallDisk {
         std::fs::write(&trigger, "1").map_err(|problem| format!("{trigger}: {problem}"))
     }
 
-    /// Unmounts it, has it checked and mended, and mounts it again.
-    pub fn mend(mut self) -> Result<Self, String> {
-        tool("umount", &[&text(&self.mount_point())])?;
+    /// Unmounts the filesystem, runs e2fsck and mounts it again.
+    pub fn repair(mut self) -> Result<Self, String> {
+        run_command("umount", &[&path_string(&self.mount_point())])?;
         self.is_mounted = false;
-        // Its exit codes 1 and 2 say that it has mended something.
-        let checked = Command::new("e2fsck").args(["-fy", &text(&self.image())]).output();
+        // Exit codes 1 and 2 mean that e2fsck corrected errors.
+        let checked = Command::new("e2fsck")
+            .args(["-fy", &path_string(&self.image())])
+            .output();
         let checked = checked.map_err(|problem| format!("e2fsck: {problem}"))?;
         match checked.status.code() {
             Some(0..=2) => self.mount(),
@@ -86,33 +87,33 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         if self.is_mounted {
-            let _ = tool("umount", &["-l", &text(&self.mount_point())]);
+            let _ = run_command("umount", &["-l", &path_string(&self.mount_point())]);
         }
     }
 }
 
-/// A filesystem that can be written to below one that cannot, as containers have it.
+/// A writable filesystem mounted inside a read-only one, as in a container.
 #[derive(Debug)]
 pub struct ReadOnlyRoot {
     dir: TempDir,
 }
 
 impl ReadOnlyRoot {
-    /// Mounts both. Needs root.
+    /// Mounts both filesystems. Requires root.
     pub fn new() -> Result<Self, String> {
         let dir = tempfile::Builder::new().prefix("weir-root-").tempdir();
         let root = ReadOnlyRoot {
             dir: dir.map_err(|problem| problem.to_string())?,
         };
-        let (outer, inner) = (text(root.dir.path()), text(&root.data()));
-        tool("mount", &["-t", "tmpfs", "weir-test", &outer])?;
+        let (outer, inner) = (path_string(root.dir.path()), path_string(&root.data()));
+        run_command("mount", &["-t", "tmpfs", "weir-test", &outer])?;
         std::fs::create_dir(root.data()).map_err(|problem| problem.to_string())?;
-        tool("mount", &["-t", "tmpfs", "weir-test", &inner])?;
-        tool("mount", &["-o", "remount,ro", &outer])?;
+        run_command("mount", &["-t", "tmpfs", "weir-test", &inner])?;
+        run_command("mount", &["-o", "remount,ro", &outer])?;
         Ok(root)
     }
 
-    /// Where it can be written to.
+    /// The writable directory.
     pub fn data(&self) -> PathBuf {
         self.dir.path().join("data")
     }
@@ -121,12 +122,12 @@ impl ReadOnlyRoot {
 impl Drop for ReadOnlyRoot {
     fn drop(&mut self) {
         for at in [self.data(), self.dir.path().to_path_buf()] {
-            let _ = tool("umount", &["-l", &text(&at)]);
+            let _ = run_command("umount", &["-l", &path_string(&at)]);
         }
     }
 }
 
-/// An overlay filesystem, as containers have their image below what they write. Needs root.
+/// An overlay filesystem, like a container's writable layer over its image. Requires root.
 #[derive(Debug)]
 pub struct Overlay {
     dir: TempDir,
@@ -134,7 +135,7 @@ pub struct Overlay {
 }
 
 impl Overlay {
-    /// One whose lower layer is empty: fill it, then [`Overlay::mount`].
+    /// Creates an overlay with an empty lower layer. Populate it, then call [`Overlay::mount`].
     pub fn new() -> Result<Self, String> {
         let dir = tempfile::Builder::new().prefix("weir-overlay-").tempdir();
         let overlay = Overlay {
@@ -147,26 +148,25 @@ impl Overlay {
         Ok(overlay)
     }
 
-    /// The lower layer. Nothing may change it any more once it is mounted.
+    /// The lower layer, which must not change after mounting.
     pub fn lower(&self) -> PathBuf {
         self.dir.path().join("lower")
     }
 
-    /// Where both layers are seen as one.
+    /// The mount point of the merged view.
     pub fn merged(&self) -> PathBuf {
         self.dir.path().join("merged")
     }
 
-    /// Mounts it.
     pub fn mount(&mut self) -> Result<(), String> {
-        let at = |name: &str| text(&self.dir.path().join(name));
+        let at = |name: &str| path_string(&self.dir.path().join(name));
         let layers = format!(
             "lowerdir={},upperdir={},workdir={}",
             at("lower"),
             at("upper"),
             at("work")
         );
-        tool("mount", &["-t", "overlay", "-o", &layers, "weir-test", &at("merged")])?;
+        run_command("mount", &["-t", "overlay", "-o", &layers, "weir-test", &at("merged")])?;
         self.is_mounted = true;
         Ok(())
     }
@@ -175,12 +175,12 @@ impl Overlay {
 impl Drop for Overlay {
     fn drop(&mut self) {
         if self.is_mounted {
-            let _ = tool("umount", &["-l", &text(&self.merged())]);
+            let _ = run_command("umount", &["-l", &path_string(&self.merged())]);
         }
     }
 }
 
-/// What takes the room.
+/// A file that fills the disk, deleted on drop.
 #[derive(Debug)]
 pub struct Filler(PathBuf);
 
@@ -190,11 +190,11 @@ impl Drop for Filler {
     }
 }
 
-fn text(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
-fn tool(name: &str, arguments: &[&str]) -> Result<(), String> {
+fn run_command(name: &str, arguments: &[&str]) -> Result<(), String> {
     let output = Command::new(name).args(arguments).output();
     let output = output.map_err(|problem| format!("{name}: {problem}"))?;
     match output.status.success() {

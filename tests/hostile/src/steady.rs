@@ -1,4 +1,4 @@
-//! Writers, a reader and a committer that go on through errors, and remember what was acknowledged.
+//! Producers, a consumer and an offset committer that continue through errors and record all acknowledgements.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,51 +15,51 @@ use storage::compression::Codec;
 const TOPIC: &str = "steady";
 const GROUP: &str = "steady";
 const PARTITIONS: i32 = 3;
-const RECORDS: u32 = 20;
+const BATCH_LEN: u32 = 20;
 const TIME_MS: i64 = 1_700_000_000_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// What was acknowledged, and what was not.
+/// The workload's acknowledgements and errors.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct History {
     /// By partition: the base offset of each batch, and the sequence of its first record.
     acknowledged: BTreeMap<i32, Vec<(i64, u64)>>,
     /// The last offset whose commit was acknowledged.
     committed: i64,
-    /// Errors of produces since somebody looked, by code.
-    pub refusals: BTreeMap<i16, u64>,
-    /// Acknowledged batches since somebody looked.
+    /// Produce errors by code, since the last `take_counts`.
+    pub produce_errors: BTreeMap<i16, u64>,
+    /// Acknowledged batches since the last `take_counts`.
     pub produced: u64,
-    /// Acknowledged commits since then.
+    /// Acknowledged commits since the last `take_counts`.
     pub commits: u64,
-    /// Records read since then.
+    /// Records read since the last `take_counts`.
     pub read: u64,
-    /// What a reader never should see.
+    /// Fetch errors, which fail the test.
     pub problems: Vec<String>,
 }
 
-impl Heard {
-    /// What was counted since the last look.
+impl History {
+    /// Returns and resets the counters.
     pub fn take_counts(&mut self) -> (u64, u64, u64, BTreeMap<i16, u64>) {
         (
             std::mem::take(&mut self.produced),
             std::mem::take(&mut self.commits),
             std::mem::take(&mut self.read),
-            std::mem::take(&mut self.refusals),
+            std::mem::take(&mut self.produce_errors),
         )
     }
 }
 
-/// The load, until it is stopped.
+/// Client threads that run until stopped.
 #[derive(Debug)]
 pub struct SteadyLoad {
-    heard: Arc<Mutex<Heard>>,
+    history: Arc<Mutex<History>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl SteadyLoad {
-    /// Makes the topic, and starts.
+    /// Creates the topic and starts the clients.
     pub fn start(address: SocketAddr) -> Result<Self, String> {
         let topic = NewTopic {
             name: TOPIC,
@@ -72,26 +72,28 @@ impl SteadyLoad {
         });
         made.map_err(|problem| problem.to_string())?;
         let mut load = SteadyLoad {
-            heard: Arc::default(),
+            history: Arc::default(),
             stop: Arc::default(),
             threads: Vec::new(),
         };
         for partition in 0..PARTITIONS {
             let mut next = 0;
-            load.spawn(address, move |client, heard| write(client, heard, partition, &mut next));
+            load.spawn(address, move |client, history| {
+                write(client, history, partition, &mut next)
+            });
         }
-        let (mut places, mut offset) = (BTreeMap::new(), 0);
-        load.spawn(address, move |client, heard| read(client, heard, &mut places));
-        load.spawn(address, move |client, heard| commit(client, heard, &mut offset));
+        let (mut positions, mut offset) = (BTreeMap::new(), 0);
+        load.spawn(address, move |client, history| read(client, history, &mut positions));
+        load.spawn(address, move |client, history| commit(client, history, &mut offset));
         Ok(load)
     }
 
     fn spawn(
         &mut self,
         address: SocketAddr,
-        mut step: impl FnMut(&mut Connection, &Mutex<Heard>) -> Result<(), ClientError> + Send + 'static,
+        mut step: impl FnMut(&mut Connection, &Mutex<History>) -> Result<(), ClientError> + Send + 'static,
     ) {
-        let (heard, stop) = (self.heard.clone(), self.stop.clone());
+        let (history, stop) = (self.history.clone(), self.stop.clone());
         self.threads.push(std::thread::spawn(move || {
             let mut client = None;
             while !stop.load(Ordering::Relaxed) {
@@ -100,7 +102,7 @@ impl SteadyLoad {
                     None => Connection::open(address),
                 };
                 if let Ok(mut connection) = connection
-                    && step(&mut connection, &heard).is_ok()
+                    && step(&mut connection, &history).is_ok()
                 {
                     client = Some(connection);
                 }
@@ -109,53 +111,55 @@ impl SteadyLoad {
         }));
     }
 
-    /// What was heard so far.
-    pub fn heard(&self) -> parking_lot::MutexGuard<'_, Heard> {
-        self.heard.lock()
+    pub fn history(&self) -> parking_lot::MutexGuard<'_, History> {
+        self.history.lock()
     }
 
-    /// Ends it.
-    pub fn stop(mut self) -> Heard {
+    pub fn stop(mut self) -> History {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
-        std::mem::take(&mut *self.heard.lock())
+        std::mem::take(&mut *self.history.lock())
     }
 }
 
-fn write(client: &mut Connection, heard: &Mutex<Heard>, partition: i32, next: &mut u64) -> Result<(), ClientError> {
+fn write(client: &mut Connection, history: &Mutex<History>, partition: i32, next: &mut u64) -> Result<(), ClientError> {
     let first = *next;
-    *next += u64::from(RECORDS);
-    let batch = payload::batch(partition as u32, first, RECORDS, None, Codec::None, TIME_MS);
+    *next += u64::from(BATCH_LEN);
+    let batch = payload::batch(partition as u32, first, BATCH_LEN, None, Codec::None, TIME_MS);
     match client.produce(TOPIC, partition, batch, Acks::All) {
         Ok(offset) => {
-            let mut heard = heard.lock();
-            heard.produced += 1;
-            heard.acknowledged.entry(partition).or_default().push((offset, first));
+            let mut history = history.lock();
+            history.produced += 1;
+            history.acknowledged.entry(partition).or_default().push((offset, first));
             Ok(())
         }
         Err(ClientError::Refused { code, .. }) => {
-            *heard.lock().refusals.entry(code).or_default() += 1;
+            *history.lock().produce_errors.entry(code).or_default() += 1;
             Ok(())
         }
         Err(problem) => Err(problem),
     }
 }
 
-fn read(client: &mut Connection, heard: &Mutex<Heard>, places: &mut BTreeMap<i32, i64>) -> Result<(), ClientError> {
+fn read(
+    client: &mut Connection,
+    history: &Mutex<History>,
+    positions: &mut BTreeMap<i32, i64>,
+) -> Result<(), ClientError> {
     for partition in 0..PARTITIONS {
-        let place = places.entry(partition).or_default();
+        let place = positions.entry(partition).or_default();
         let fetched = client.fetch(TOPIC, partition, *place, 0).inspect_err(|problem| {
-            heard.lock().problems.push(problem.to_string());
+            history.lock().problems.push(problem.to_string());
         })?;
         for record in fetched.batches.iter().flat_map(|batch| &batch.records) {
             if record.offset >= *place {
                 *place = record.offset + 1;
-                heard.lock().read += 1;
+                history.lock().read += 1;
             }
         }
-        // From the start again, now and then: what is old is read, too.
+        // Restart from offset 0 at the log end, so that old data is read too.
         if *place >= fetched.high_watermark {
             *place = 0;
         }
@@ -163,7 +167,7 @@ fn read(client: &mut Connection, heard: &Mutex<Heard>, places: &mut BTreeMap<i32
     Ok(())
 }
 
-fn commit(client: &mut Connection, heard: &Mutex<Heard>, offset: &mut i64) -> Result<(), ClientError> {
+fn commit(client: &mut Connection, history: &Mutex<History>, offset: &mut i64) -> Result<(), ClientError> {
     *offset += 1;
     let committed = Committed {
         offset: *offset,
@@ -171,9 +175,9 @@ fn commit(client: &mut Connection, heard: &Mutex<Heard>, offset: &mut i64) -> Re
     };
     match client.commit(GROUP, TOPIC, &[0], &committed) {
         Ok(()) => {
-            let mut heard = heard.lock();
-            heard.committed = *offset;
-            heard.commits += 1;
+            let mut history = history.lock();
+            history.committed = *offset;
+            history.commits += 1;
             Ok(())
         }
         Err(ClientError::Refused { .. }) => Ok(()),
@@ -181,11 +185,11 @@ fn commit(client: &mut Connection, heard: &Mutex<Heard>, offset: &mut i64) -> Re
     }
 }
 
-/// Reads everything back. How many records were there that had to be.
-pub fn verify(address: SocketAddr, heard: &Heard) -> Result<u64, String> {
+/// Checks that all acknowledged records and the last commit are present. Returns the number of those records.
+pub fn verify(address: SocketAddr, history: &History) -> Result<u64, String> {
     let mut client = Connection::open(address).map_err(|problem| problem.to_string())?;
     let mut kept = 0;
-    for (partition, batches) in &heard.acknowledged {
+    for (partition, batches) in &history.acknowledged {
         let mut found = BTreeMap::new();
         let mut next = 0;
         let end = client.list_offset(TOPIC, *partition, crash_tests::client::LATEST);
@@ -200,7 +204,7 @@ pub fn verify(address: SocketAddr, heard: &Heard) -> Result<u64, String> {
             }
         }
         for (offset, first) in batches {
-            for place in 0..u64::from(RECORDS) {
+            for place in 0..u64::from(BATCH_LEN) {
                 let expected = (*partition as u32, first + place);
                 match found.get(&(offset + place as i64)) {
                     Some(record) if *record == expected => kept += 1,
@@ -218,8 +222,8 @@ pub fn verify(address: SocketAddr, heard: &Heard) -> Result<u64, String> {
     let committed = client
         .committed(GROUP, TOPIC, &[0])
         .map_err(|problem| problem.to_string())?;
-    match committed[0].offset >= heard.committed {
+    match committed[0].offset >= history.committed {
         true => Ok(kept),
-        false => Err(format!("{} was committed, there is {committed:?}", heard.committed)),
+        false => Err(format!("{} was committed, there is {committed:?}", history.committed)),
     }
 }

@@ -1,4 +1,4 @@
-//! Samples the broker's memory while something goes on.
+//! Samples the broker's memory use in the background.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,37 +7,36 @@ use std::time::Duration;
 
 use crate::metrics::rss_anon;
 
-const EVERY: Duration = Duration::from_millis(20);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Watches until it is dropped.
+/// Tracks a process's peak memory use until dropped.
 #[derive(Debug)]
 pub struct MemoryWatch {
-    most: Arc<AtomicU64>,
+    peak: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl MemoryWatch {
-    /// Begins to watch a process.
-    pub fn of(pid: u32) -> Self {
-        let (most, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-        let (seen, stopped) = (most.clone(), stop.clone());
+    pub fn start(pid: u32) -> Self {
+        let (peak, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+        let (seen, stopped) = (peak.clone(), stop.clone());
         let thread = std::thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 seen.fetch_max(rss_anon(pid).unwrap_or(0), Ordering::Relaxed);
-                std::thread::sleep(EVERY);
+                std::thread::sleep(SAMPLE_INTERVAL);
             }
         });
         MemoryWatch {
-            most,
+            peak,
             stop,
             thread: Some(thread),
         }
     }
 
-    /// The most that was seen since the last call, in bytes of RssAnon.
-    pub fn take_most(&self) -> u64 {
-        self.most.swap(0, Ordering::Relaxed)
+    /// Returns the peak RssAnon since the last call, in bytes.
+    pub fn take_peak(&self) -> u64 {
+        self.peak.swap(0, Ordering::Relaxed)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The FUSE filesystem: one directory with one file, the disk.
 //!
-//! Invariant: a write or flush is in the log before it is answered.
+//! Invariant: a write or flush is logged before it is acknowledged.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -17,10 +17,9 @@ use fuser::{
 };
 use parking_lot::Mutex;
 
-use crate::tools::{During, PowerCutError};
+use crate::tools::{IoContext, PowerCutError};
 use crate::write_log::WriteLog;
 
-/// The file's name.
 pub(crate) const BLOCK_FILE: &str = "block";
 
 const FILE: INodeNo = INodeNo(2);
@@ -31,22 +30,22 @@ pub(crate) struct BlockFile {
     current: File,
     size: u64,
     log: Arc<Mutex<WriteLog>>,
-    lost: LostBlocks,
+    bad_blocks: BadBlocks,
 }
 
-/// Numbers of blocks that cannot be read any more. One that is written to is good again, as disks do it.
-pub(crate) type LostBlocks = Arc<Mutex<BTreeSet<u64>>>;
+/// Numbers of the unreadable blocks. As on a real disk, overwriting a block makes it readable again.
+pub(crate) type BadBlocks = Arc<Mutex<BTreeSet<u64>>>;
 
-/// Bytes of a block.
+/// Block size in bytes.
 pub(crate) const BLOCK: u64 = 4096;
 
 impl BlockFile {
-    pub(crate) fn new(current: File, size: u64, log: Arc<Mutex<WriteLog>>, lost: LostBlocks) -> Self {
+    pub(crate) fn new(current: File, size: u64, log: Arc<Mutex<WriteLog>>, bad_blocks: BadBlocks) -> Self {
         BlockFile {
             current,
             size,
             log,
-            lost,
+            bad_blocks,
         }
     }
 
@@ -77,7 +76,7 @@ impl BlockFile {
 
     fn read(&self, offset: u64, size: u32) -> std::io::Result<Vec<u8>> {
         let blocks = offset / BLOCK..(offset + u64::from(size)).div_ceil(BLOCK);
-        if self.lost.lock().range(blocks).next().is_some() {
+        if self.bad_blocks.lock().range(blocks).next().is_some() {
             return Err(std::io::Error::other("a block is lost"));
         }
         let mut data = vec![0; u64::from(size).min(self.size.saturating_sub(offset)) as usize];
@@ -91,12 +90,12 @@ impl BlockFile {
         }
         self.log.lock().write(offset, data)?;
         let whole = offset.div_ceil(BLOCK)..(offset + data.len() as u64) / BLOCK;
-        self.lost.lock().retain(|block| !whole.contains(block));
+        self.bad_blocks.lock().retain(|block| !whole.contains(block));
         self.current.write_all_at(data, offset)
     }
 }
 
-/// All that a loop device asks for. Punching holes is not among it: ext4 writes zeroes instead, which the log can hold.
+/// Implements only what a loop device needs. Without hole punching, ext4 writes zeroes instead, which can be logged.
 impl Filesystem for BlockFile {
     fn lookup(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         if parent == INodeNo::ROOT && name == BLOCK_FILE {
@@ -111,7 +110,7 @@ impl Filesystem for BlockFile {
     }
 
     fn open(&self, _req: &Request, _ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        // Past FUSE's page cache: each write of the loop device is one here, at once.
+        // Bypass FUSE's page cache, so that each write of the loop device arrives here immediately.
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
     }
 
@@ -155,29 +154,29 @@ impl Filesystem for BlockFile {
         reply.ok();
     }
 
-    /// On `close`; says nothing about durability.
+    /// Called on `close`. Does not imply durability.
     fn flush(&self, _req: &Request, _ino: INodeNo, _fh: FileHandle, _lock_owner: LockOwner, reply: ReplyEmpty) {
         reply.ok();
     }
 }
 
-/// The FUSE mount, taken down when dropped.
+/// Unmounted on drop.
 #[derive(Debug)]
-pub(crate) struct Served(Option<BackgroundSession>);
+pub(crate) struct FuseMount(Option<BackgroundSession>);
 
-impl Served {
+impl FuseMount {
     pub(crate) fn new(file: BlockFile, at: &Path) -> Result<Self, PowerCutError> {
         let mut config = Config::default();
         config.mount_options = vec![MountOption::FSName("weir-power-cut".to_owned())];
-        config.n_threads = Some(1); // the log has one order
+        config.n_threads = Some(1); // keeps the log totally ordered
         let session = fuser::spawn_mount(file, at, &config);
-        Ok(Served(Some(
+        Ok(FuseMount(Some(
             session.during("mounting a FUSE filesystem (needs root and /dev/fuse)")?,
         )))
     }
 }
 
-impl Drop for Served {
+impl Drop for FuseMount {
     fn drop(&mut self) {
         if let Some(Err(error)) = self.0.take().map(BackgroundSession::umount_and_join) {
             eprintln!("weir-power-cut: the FUSE mount could not be taken down: {error}");

@@ -1,10 +1,11 @@
-//! Several disks that lose their power at the same instant. A flush of one does nothing for the others.
+//! Several disks that lose power simultaneously. A flush affects only its own disk.
 
 use parking_lot::Mutex;
 
 use crate::{CutPoint, MountedImage, PowerCutDisk, PowerCutError};
 
-/// Disks, and the instants that were noted. Its cut points count those, and are not those of any one disk.
+/// A group of disks with shared cut points. Its cut points index the recorded instants and are not valid for a single
+/// disk.
 #[derive(Debug)]
 pub struct Circuit {
     disks: Vec<PowerCutDisk>,
@@ -12,7 +13,6 @@ pub struct Circuit {
 }
 
 impl Circuit {
-    /// Puts these disks on one switch.
     pub fn new(disks: Vec<PowerCutDisk>) -> Self {
         Circuit {
             disks,
@@ -20,15 +20,16 @@ impl Circuit {
         }
     }
 
-    /// The disks, as they were given.
+    /// The disks, in the order passed to `new`.
     pub fn disks(&self) -> &[PowerCutDisk] {
         &self.disks
     }
 
-    /// Notes this instant: a cut there has everything that arrived at any disk so far.
+    /// Records and returns a cut point after all writes logged so far on every disk.
     pub fn now(&self) -> CutPoint {
         let mut instants = self.instants.lock();
-        // All stand still together: else one disk could have the effect of what another has not got yet.
+        // Lock all logs for a consistent snapshot. Otherwise one disk could contain the effect of a write that another
+        // lacks.
         let logs: Vec<_> = self.disks.iter().map(|disk| disk.log.lock()).collect();
         let ends: Vec<_> = logs.iter().map(|log| log.end()).collect();
         if instants.last() != Some(&ends) {
@@ -37,12 +38,12 @@ impl Circuit {
         CutPoint(instants.len() - 1)
     }
 
-    /// Every instant that was noted.
+    /// All cut points recorded by `now`.
     pub fn cut_points(&self) -> Vec<CutPoint> {
         (0..self.instants.lock().len()).map(CutPoint).collect()
     }
 
-    /// Builds and mounts what a power cut could have left of each disk.
+    /// Builds and mounts a possible state of each disk after a power cut at `cut`.
     pub fn images(&self, cut: CutPoint, seed: u64) -> Result<Vec<MountedImage>, PowerCutError> {
         let ends = self.instants.lock()[cut.0].clone();
         (self.disks.iter().zip(ends).zip(0..))

@@ -1,4 +1,4 @@
-//! What a power cut leaves: which writes are in an image, and the image as a mounted filesystem.
+//! Disk images after a power cut: selects the surviving writes and mounts the result.
 
 use std::ops::Range;
 use std::path::Path;
@@ -11,35 +11,35 @@ use crate::tools::{PowerCutError, Tool};
 use crate::workspace::Workspace;
 use crate::write_log::{Entry, LoggedWrite};
 
-/// What a device writes whole or not at all.
+/// The device's atomic write unit.
 const SECTOR: u64 = 512;
-/// The disk's first bytes are written whole or not at all: ext4 relies on that for its superblock, which is 1024 bytes
-/// with a checksum and no copy in the journal. An image without a superblock would show nothing of the program's.
+/// The start of the disk is written atomically. ext4 relies on that for its superblock, which is 1024 bytes with a
+/// checksum and no copy in the journal. A torn superblock would make the image useless for testing the program.
 const SUPERBLOCK_END: u64 = 4096;
-/// How many of the unflushed writes that are not lost are torn.
-const TORN: f64 = 0.2;
+/// Probability that a surviving unflushed write is torn.
+const TEAR_PROBABILITY: f64 = 0.2;
 
-/// What an image lacks of the writes before its cut.
+/// How many of the writes before the cut were kept, torn or lost.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// Writes before the last flush: all there.
+    /// Writes before the last flush, which always survive.
     pub flushed: usize,
-    /// Later writes that are there whole.
+    /// Unflushed writes that survived completely.
     pub kept: usize,
-    /// Later writes of which some sectors are there.
+    /// Unflushed writes of which only some sectors survived.
     pub torn: usize,
-    /// Later writes that are not there at all.
+    /// Unflushed writes that were dropped.
     pub lost: usize,
 }
 
 /// Calls `apply` with each write, or part of a write, that is in the image, in order.
-pub(crate) fn choose(
+pub(crate) fn select_writes(
     entries: &[Entry],
     seed: u64,
     mut apply: impl FnMut(&LoggedWrite, Range<usize>) -> Result<(), PowerCutError>,
 ) -> Result<Loss, PowerCutError> {
     let mut random = StdRng::seed_from_u64(seed);
-    // The extremes as often as the middle.
+    // Make losing all or none of the unflushed writes as likely as each rate in between.
     let survival = [0.0, 0.1, 0.5, 0.9, 1.0][random.random_range(0..5)];
     let flushed = entries
         .iter()
@@ -53,7 +53,7 @@ pub(crate) fn choose(
             apply(write, 0..write.len)?;
         } else if !random.random_bool(survival) {
             loss.lost += 1;
-        } else if survival < 1.0 && random.random_bool(TORN) {
+        } else if survival < 1.0 && random.random_bool(TEAR_PROBABILITY) {
             let mut whole = true;
             for sector in sectors(write) {
                 if random.random_bool(0.5) {
@@ -71,7 +71,7 @@ pub(crate) fn choose(
     Ok(loss)
 }
 
-/// The parts of a write by the sectors that they lie in.
+/// Splits a write at sector boundaries.
 fn sectors(write: &LoggedWrite) -> impl Iterator<Item = Range<usize>> {
     let (position, len) = (write.position, write.len);
     let mut start = 0;
@@ -88,7 +88,7 @@ fn sectors(write: &LoggedWrite) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
-/// An image, mounted. Taken down when dropped.
+/// A mounted disk image, unmounted on drop.
 #[derive(Debug)]
 pub struct MountedImage {
     // Dropped in this order.
@@ -109,25 +109,24 @@ impl MountedImage {
         })
     }
 
-    /// Where the data lies after the power cut, with ext4's journal replayed. It can be written to.
+    /// The writable filesystem after the power cut, with ext4's journal replayed.
     pub fn mount_point(&self) -> &Path {
         self.mount.path()
     }
 
-    /// What it lacks.
     pub fn loss(&self) -> Loss {
         self.loss
     }
 
-    /// Takes the image down, and says if something still uses it.
+    /// Returns an error if the image is still in use.
     pub fn unmount(mut self) -> Result<(), PowerCutError> {
         self.mount.unmount()
     }
 
-    /// As [`MountedImage::unmount`], and then checks the filesystem (`e2fsck`): an ext4 that is not whole after its
-    /// journal was replayed means that this crate lost what it must not.
+    /// Unmounts the image and runs `e2fsck`. An inconsistent filesystem after journal replay means that this crate
+    /// dropped a write that it had to keep.
     pub fn unmount_and_check(mut self) -> Result<(), PowerCutError> {
-        Tool::E2fsck.check()?;
+        Tool::E2fsck.check_installed()?;
         self.mount.unmount()?;
         Tool::E2fsck
             .run(["-f", "-n"].map(AsRef::as_ref), &[&self.file])

@@ -1,4 +1,5 @@
-//! A disk whose power can be cut after the fact, under any program, through the real page cache and the real ext4.
+//! Simulates power loss for any program, with the real page cache and ext4, by recording block writes and replaying a
+//! subset.
 //!
 //! ```text
 //! program under test → ext4 → loop device → one file served by FUSE (this crate) → log of writes and flushes
@@ -12,11 +13,11 @@
 //!
 //! Invariant: a write that arrived before a flush is in every image cut after that flush.
 //!
-//! To judge an image: take [`PowerCutDisk::now`] right after each acknowledgement. What was acknowledged at `p` must be in
+//! To verify an image, call [`PowerCutDisk::now`] right after each acknowledgement. Data acknowledged at `p` must be in
 //! every image cut at `p` or later.
 //!
-//! Needs root, `/dev/fuse`, loop devices, and the tools `mkfs.ext4`, `mount` and `umount`. Everything is taken down when
-//! the values are dropped, after a panic too; what a killed process left is taken down by the next one.
+//! Requires root, `/dev/fuse`, loop devices, `mkfs.ext4`, `mount` and `umount`. Everything is unmounted on drop, also
+//! after a panic. Mounts left by a killed process are cleaned up by the next run.
 
 #![forbid(unsafe_code)]
 
@@ -41,20 +42,20 @@ pub use image::{Loss, MountedImage};
 pub use tools::PowerCutError;
 pub use write_log::{CutPoint, Totals};
 
-use block_file::{BLOCK, BLOCK_FILE, BlockFile, LostBlocks, Served};
+use block_file::{BLOCK, BLOCK_FILE, BadBlocks, BlockFile, FuseMount};
 use mount::LoopMount;
-use tools::{During, Tool};
+use tools::{IoContext, Tool};
 use workspace::Workspace;
 use write_log::WriteLog;
 
-/// The disk with the program's data, mounted and logged.
+/// A mounted ext4 filesystem whose block writes and flushes are logged.
 #[derive(Debug)]
 pub struct PowerCutDisk {
     // Dropped in this order: the filesystem on the loop device, the file below it, the directories.
     mount: LoopMount,
-    _file: Served,
+    _file: FuseMount,
     log: Arc<Mutex<WriteLog>>,
-    lost: LostBlocks,
+    bad_blocks: BadBlocks,
     /// The disk as it was formatted, before the first logged write.
     formatted: PathBuf,
     parent: PathBuf,
@@ -64,17 +65,16 @@ pub struct PowerCutDisk {
 }
 
 impl PowerCutDisk {
-    /// Makes, formats and mounts a disk of `size` bytes (sparse; 64 MiB at least make sense) below the system's
-    /// temporary directory.
+    /// Creates, formats and mounts a sparse disk of `size` bytes (use at least 64 MiB) in the temporary directory.
     pub fn new(size: u64) -> Result<Self, PowerCutError> {
         Self::with_options(size, &std::env::temp_dir(), "")
     }
 
-    /// As [`PowerCutDisk::new`], with its files below `parent`, and with more mount options for ext4, for it and for the
-    /// images (`data=writeback`, `commit=60`).
+    /// Like [`PowerCutDisk::new`], with its files in `parent` and extra ext4 mount options (`data=writeback`,
+    /// `commit=60`), which also apply to its images.
     pub fn with_options(size: u64, parent: &Path, options: &str) -> Result<Self, PowerCutError> {
         for tool in [Tool::MkfsExt4, Tool::Mount, Tool::Umount] {
-            tool.check()?;
+            tool.check_installed()?;
         }
         workspace::sweep_leftovers(parent);
         let workspace = Workspace::new(parent)?;
@@ -82,8 +82,8 @@ impl PowerCutDisk {
         let file = File::create_new(&formatted).during("creating the disk's file")?;
         file.set_len(size).during("sizing the disk's file")?;
         drop(file);
-        let lazy = "nodiscard,lazy_itable_init=1,lazy_journal_init=1"; // the file is zeroes already
-        // On a small disk it would take smaller blocks, which begin in the middle of ours.
+        let lazy = "nodiscard,lazy_itable_init=1,lazy_journal_init=1"; // the file is already zeroed
+        // On a small disk, mkfs would choose smaller blocks that are not aligned with `BLOCK`.
         let block = BLOCK.to_string();
         let format = ["-q", "-F", "-m", "0", "-b", &block, "-E", lazy];
         Tool::MkfsExt4.run(format.map(AsRef::as_ref), &[&formatted])?;
@@ -96,15 +96,15 @@ impl PowerCutDisk {
             .open(&current)
             .during("opening the disk's file")?;
         let log = Arc::new(Mutex::new(WriteLog::create(&workspace.path().join("log"))?));
-        let lost = LostBlocks::default();
+        let bad_blocks = BadBlocks::default();
         let served = workspace.make_dir("fuse")?;
-        let file = Served::new(BlockFile::new(current, size, log.clone(), lost.clone()), &served)?;
+        let file = FuseMount::new(BlockFile::new(current, size, log.clone(), bad_blocks.clone()), &served)?;
         let mount = LoopMount::new(&served.join(BLOCK_FILE), &workspace.make_dir("disk")?, options)?;
         Ok(PowerCutDisk {
             mount,
             _file: file,
             log,
-            lost,
+            bad_blocks,
             formatted,
             parent: parent.to_path_buf(),
             options: options.to_owned(),
@@ -113,13 +113,13 @@ impl PowerCutDisk {
         })
     }
 
-    /// Where the program under test keeps its data. Nothing may use it any more when this value is dropped.
+    /// The directory for the data of the program under test. It must not be in use when the disk is dropped.
     pub fn mount_point(&self) -> &Path {
         self.mount.path()
     }
 
-    /// From here on the blocks of the device that have these bytes cannot be read, as with a sector that went bad: reads answer
-    /// `EIO`, until something is written there. `content` is one block, or the beginning of one. How many there are.
+    /// Simulates bad sectors: reading a block that starts with `content` returns `EIO` until the block is overwritten.
+    /// `content` is at most one block long. Returns the number of blocks affected.
     pub fn lose(&self, content: &[u8]) -> Result<usize, PowerCutError> {
         let path = self._workspace.path().join("current");
         let disk = File::open(path).during("opening the disk's file")?;
@@ -132,7 +132,7 @@ impl PowerCutDisk {
                 .during("reading the disk's file")?;
             for (number, block) in chunk[..len].chunks(BLOCK as usize).enumerate() {
                 if block.starts_with(content) {
-                    self.lost.lock().insert(start / BLOCK + number as u64);
+                    self.bad_blocks.lock().insert(start / BLOCK + number as u64);
                     found += 1;
                 }
             }
@@ -140,12 +140,12 @@ impl PowerCutDisk {
         Ok(found)
     }
 
-    /// The end of the log: a cut there has everything that arrived so far.
+    /// The cut point after all writes and flushes logged so far.
     pub fn now(&self) -> CutPoint {
         self.log.lock().end()
     }
 
-    /// As [`PowerCutDisk::now`], and remembers it under a name.
+    /// Like [`PowerCutDisk::now`], and stores the cut point under `label`.
     pub fn mark(&self, label: impl Into<String>) -> CutPoint {
         let cut = self.now();
         self.marks.lock().push((label.into(), cut));
@@ -157,32 +157,32 @@ impl PowerCutDisk {
         self.marks.lock().clone()
     }
 
-    /// Every place where the power can be cut: before the first write or flush, and after each of them so far.
+    /// All possible cut points: the start of the log, and after each write or flush.
     pub fn cut_points(&self) -> Vec<CutPoint> {
         self.log.lock().cut_points()
     }
 
-    /// What has arrived so far.
     pub fn totals(&self) -> Totals {
         self.log.lock().totals()
     }
 
-    /// Builds and mounts what a power cut could have left; `seed` decides which of the unflushed writes are there.
+    /// Builds and mounts a possible disk state after a power cut at `cut`. `seed` selects the unflushed writes that
+    /// survive.
     pub fn image(&self, cut: CutPoint, seed: u64) -> Result<MountedImage, PowerCutError> {
         let workspace = Workspace::new(&self.parent)?;
         let path = workspace.path().join("image");
         sparse::copy(&self.formatted, &path)?;
         let image = File::options().write(true).open(&path).during("opening an image")?;
-        // Read without the lock: what is in the log before the cut does not change.
+        // The data is read without the lock, because the log is append-only.
         let (writes, log) = self.log.lock().before(cut)?;
         let mut data = Vec::new();
-        let loss = image::choose(&writes, seed, |write, part| {
+        let loss = image::select_writes(&writes, seed, |write, part| {
             // `resize` fills byte by byte in a build without optimization.
             if data.len() < part.len() {
                 data = vec![0; part.len()];
             }
             let data = &mut data[..part.len()];
-            log.read_exact_at(data, write.in_log + part.start as u64)
+            log.read_exact_at(data, write.log_position + part.start as u64)
                 .during("reading the log of writes")?;
             image
                 .write_all_at(data, write.position + part.start as u64)
@@ -192,7 +192,7 @@ impl PowerCutDisk {
         MountedImage::new(workspace, &path, &self.options, loss)
     }
 
-    /// Builds and mounts an image, hands its mount point to `check`, and takes it down.
+    /// Builds and mounts an image, calls `check` with its mount point, and unmounts it.
     pub fn with_image<T>(&self, cut: CutPoint, seed: u64, check: impl FnOnce(&Path) -> T) -> Result<T, PowerCutError> {
         let image = self.image(cut, seed)?;
         let result = check(image.mount_point());

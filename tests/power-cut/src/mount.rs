@@ -1,4 +1,4 @@
-//! One ext4 on one loop device.
+//! An ext4 filesystem on a loop device.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use crate::tools::{PowerCutError, Tool};
 
-/// How long a busy mount is waited for when it is taken down.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long to retry unmounting a busy filesystem.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A mount that is taken down when dropped. The loop device goes with it (`mount -o loop` makes it so).
+/// Unmounted on drop, which also frees the loop device (`mount -o loop`).
 #[derive(Debug)]
 pub(crate) struct LoopMount {
     path: PathBuf,
@@ -18,7 +18,7 @@ pub(crate) struct LoopMount {
 
 impl LoopMount {
     pub(crate) fn new(file: &Path, at: &Path, options: &str) -> Result<Self, PowerCutError> {
-        // noinit_itable: no writes in the background but the program's and the journal's.
+        // noinit_itable prevents background writes other than the program's and the journal's.
         let mut all = "loop,noinit_itable,noatime".to_owned();
         if !options.is_empty() {
             all = format!("{all},{options}");
@@ -34,13 +34,13 @@ impl LoopMount {
         &self.path
     }
 
-    /// Unmounts, waiting a while for what still uses it.
+    /// Unmounts, retrying while the filesystem is busy.
     pub(crate) fn unmount(&mut self) -> Result<(), PowerCutError> {
         let started = Instant::now();
         while self.mounted {
             match Tool::Umount.run([], &[&self.path]) {
                 Ok(_) => self.mounted = false,
-                Err(error) if started.elapsed() > PATIENCE => return Err(error),
+                Err(error) if started.elapsed() > UNMOUNT_TIMEOUT => return Err(error),
                 Err(_) => thread::sleep(Duration::from_millis(100)),
             }
         }
@@ -52,7 +52,7 @@ impl Drop for LoopMount {
     fn drop(&mut self) {
         if let Err(error) = self.unmount() {
             eprintln!("weir-power-cut: {error}; the mount goes when nothing uses it any more");
-            // Lazily: gone from the tree at once, from the device when its last user ends.
+            // A lazy unmount detaches the mount now, and frees the device after its last user exits.
             if let Err(error) = Tool::Umount.run(["-l"].map(AsRef::as_ref), &[&self.path]) {
                 eprintln!("weir-power-cut: {error}");
             }

@@ -1,4 +1,4 @@
-//! Copies of files that are mostly holes.
+//! Copies sparse files.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -7,11 +7,11 @@ use std::path::Path;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use crate::tools::{During, PowerCutError};
+use crate::tools::{IoContext, PowerCutError};
 
 const CHUNK: u64 = 1 << 20;
 
-/// Copies `from` to a new file, data only.
+/// Copies `from` to a new file, preserving holes.
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), PowerCutError> {
     let during = "copying the disk's file";
     let from = File::open(from).during(during)?;
@@ -23,7 +23,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), PowerCutError> {
     loop {
         let start = match seek(&from, SeekFrom::Data(position)) {
             Ok(start) => start,
-            Err(Errno::NXIO) => return Ok(()), // a hole up to the end
+            Err(Errno::NXIO) => return Ok(()), // the rest of the file is a hole
             Err(errno) => return Err(errno.into()).during(during),
         };
         let end = seek(&from, SeekFrom::Hole(start)).map_err(Into::into).during(during)?;

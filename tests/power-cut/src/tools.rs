@@ -1,4 +1,4 @@
-//! The programs of the system that this crate runs, and what can go wrong.
+//! The system tools that this crate runs, and its error type.
 
 use std::ffi::OsStr;
 use std::io;
@@ -7,51 +7,46 @@ use std::process::{Command, Stdio};
 
 use crate::write_log::CutPoint;
 
-/// Why there is no disk or image.
+/// An error in creating, mounting or unmounting a disk or image.
 #[derive(Debug, thiserror::Error)]
 pub enum PowerCutError {
     /// A program is not installed.
     #[error("{tool} is not installed: install the package {package} (Debian's and Fedora's name)")]
     MissingTool {
-        /// The program.
         tool: &'static str,
-        /// Where it is found.
+        /// The package that provides the tool.
         package: &'static str,
     },
     /// A program failed.
     #[error("{command} failed ({status}): {output}")]
     Tool {
-        /// The command line.
         command: String,
-        /// How it ended.
         status: String,
-        /// What it said.
+        /// Its stdout and stderr.
         output: String,
     },
     /// A system call failed.
     #[error("{during}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         during: &'static str,
-        /// What the system answered.
         source: io::Error,
     },
-    /// The log is not that long yet.
+    /// The cut point is beyond the end of the write log.
     #[error("there is no {cut:?}, the log ends at {end:?}")]
     NoSuchCut {
-        /// The cut that was asked for.
         cut: CutPoint,
-        /// The last one there is.
+        /// The last valid cut point.
         end: CutPoint,
     },
 }
 
-/// Adds to an error what was being done.
-pub(crate) trait During<T> {
+/// Adds the name of the failed operation to an I/O error.
+pub(crate) trait IoContext<T> {
     fn during(self, during: &'static str) -> Result<T, PowerCutError>;
 }
 
-impl<T> During<T> for Result<T, io::Error> {
+impl<T> IoContext<T> for Result<T, io::Error> {
     fn during(self, during: &'static str) -> Result<T, PowerCutError> {
         self.map_err(|source| PowerCutError::Io { during, source })
     }
@@ -86,8 +81,7 @@ impl Tool {
         }
     }
 
-    /// Whether it is there to be run.
-    pub(crate) fn check(self) -> Result<(), PowerCutError> {
+    pub(crate) fn check_installed(self) -> Result<(), PowerCutError> {
         match self
             .command()
             .arg("-V")
@@ -100,7 +94,7 @@ impl Tool {
         }
     }
 
-    /// Runs it to its end; what it said if it succeeded.
+    /// Runs the tool and returns its output.
     pub(crate) fn run<const N: usize>(self, flags: [&OsStr; N], paths: &[&Path]) -> Result<String, PowerCutError> {
         let mut command = self.command();
         command.args(flags).args(paths).stdin(Stdio::null());
@@ -108,10 +102,10 @@ impl Tool {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(self.missing()),
             other => other.during("starting a program")?,
         };
-        let said = [output.stdout, output.stderr].concat();
-        let said = String::from_utf8_lossy(&said).trim().to_owned();
+        let text = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8_lossy(&text).trim().to_owned();
         if output.status.success() {
-            return Ok(said);
+            return Ok(text);
         }
         Err(PowerCutError::Tool {
             command: format!(
@@ -124,13 +118,13 @@ impl Tool {
                     .join(" ")
             ),
             status: output.status.to_string(),
-            output: said,
+            output: text,
         })
     }
 
     fn command(self) -> Command {
         let mut command = Command::new(self.name());
-        // mkfs lives where the PATH of a user need not lead.
+        // mkfs is in sbin, which may not be on the user's PATH.
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut path = std::env::split_paths(&path).collect::<Vec<_>>();
         path.extend(["/usr/sbin", "/sbin"].map(Into::into));

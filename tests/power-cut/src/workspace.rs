@@ -1,4 +1,4 @@
-//! The directory that a disk or an image lives in, and what to do with those of processes that were killed.
+//! The temporary directory of a disk or image, and the cleanup of directories left by killed processes.
 //!
 //! Invariant: a workspace holds a lock on its lock file for as long as its process lives. One that is not locked is a
 //! leftover.
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::tools::{During, PowerCutError, Tool};
+use crate::tools::{IoContext, PowerCutError, Tool};
 
 const PREFIX: &str = "weir-power-cut-";
 const LOCK: &str = "lock";
@@ -26,7 +26,7 @@ impl Workspace {
             .prefix(PREFIX)
             .tempdir_in(parent)
             .during(during)?;
-        // Locked before it has the name that others look for.
+        // Lock the file before renaming it, so that other processes never see it unlocked.
         let unnamed = dir.path().join("lock.new");
         let lock = File::create_new(&unnamed).during(during)?;
         lock.lock().during(during)?;
@@ -45,7 +45,7 @@ impl Workspace {
     }
 }
 
-/// Takes down what processes left that were killed before they could. What resists is left for the next time.
+/// Unmounts and deletes the workspaces of killed processes. Any that fail are left for the next run.
 pub(crate) fn sweep_leftovers(parent: &Path) {
     let Ok(entries) = fs::read_dir(parent) else { return };
     for entry in entries.flatten() {
@@ -61,7 +61,7 @@ pub(crate) fn sweep_leftovers(parent: &Path) {
     }
 }
 
-/// What is mounted below a directory, the last one first.
+/// The mount points under `dir`, most recent first.
 fn mounts_below(dir: &Path) -> Vec<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let points = mounts

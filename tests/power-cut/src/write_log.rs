@@ -1,25 +1,21 @@
-//! What reached the disk, in order. The bytes go to a file, where they lie one write after the other; the rest is in
-//! memory.
+//! The ordered log of a disk's writes and flushes. The data is appended to a file, and the entries are kept in memory.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::tools::{During, PowerCutError};
+use crate::tools::{IoContext, PowerCutError};
 
-/// A place in the log of writes and flushes at which the power can be cut: after so many of them.
+/// A position at which the power can be cut: the number of logged writes and flushes before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CutPoint(pub(crate) usize);
 
-/// Counts of what arrived.
+/// Counts of the logged operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Writes.
     pub writes: u64,
-    /// Their bytes.
     pub bytes: u64,
-    /// Flushes.
     pub flushes: u64,
 }
 
@@ -36,14 +32,13 @@ pub(crate) enum Entry {
     Flush,
 }
 
-/// One write, as it arrived.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LoggedWrite {
-    /// Where on the disk.
+    /// Byte offset on the disk.
     pub(crate) position: u64,
     pub(crate) len: usize,
-    /// Where its bytes are in the log's file.
-    pub(crate) in_log: u64,
+    /// Byte offset of the data in the log file.
+    pub(crate) log_position: u64,
 }
 
 impl WriteLog {
@@ -62,7 +57,7 @@ impl WriteLog {
         self.entries.push(Entry::Write(LoggedWrite {
             position,
             len: data.len(),
-            in_log: self.totals.bytes,
+            log_position: self.totals.bytes,
         }));
         self.totals.writes += 1;
         self.totals.bytes += data.len() as u64;

@@ -1,5 +1,5 @@
-//! A writer that syncs loses nothing that it acknowledged, in any image; the same one without syncs does. And the
-//! filesystem is whole in each, which shows that flushes arrive and are kept.
+//! Tests the simulator: a writer that syncs loses no acknowledged data in any image, and one that does not sync loses
+//! some. The filesystem must stay consistent, which shows that flushes are logged and honoured.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -12,11 +12,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 const SIZE: u64 = 256 << 20;
-/// `POWER_CUT_IMAGES` asks for more.
+/// Override with `POWER_CUT_IMAGES`.
 const IMAGES: u64 = 30;
 
 #[test]
-fn a_writer_that_syncs_loses_nothing() {
+fn synced_writes_survive_every_cut() {
     let disk = PowerCutDisk::new(SIZE).unwrap();
     let acknowledged = write(&disk, 150, "sync");
     assert_eq!(acknowledged.len(), 150);
@@ -25,7 +25,7 @@ fn a_writer_that_syncs_loses_nothing() {
     let cut_points = disk.cut_points();
     let mut random = StdRng::seed_from_u64(1);
     let (mut lost_writes, mut torn_writes, mut required) = (0, 0, 0);
-    for seed in 0..images() {
+    for seed in 0..image_count() {
         let cut = cut_points[random.random_range(0..cut_points.len())];
         let image = disk.image(cut, seed).unwrap();
         lost_writes += image.loss().lost;
@@ -50,21 +50,21 @@ fn a_writer_that_syncs_loses_nothing() {
 }
 
 #[test]
-fn a_writer_that_does_not_sync_loses_something() {
+fn unsynced_writes_can_be_lost() {
     let disk = PowerCutDisk::new(SIZE).unwrap();
     let acknowledged = write(&disk, 150, "no-sync");
-    // Let the filesystem write it back in its own time, or a cut would find nothing at all.
+    // Force writeback, or the log would contain none of the data.
     rustix::fs::syncfs(fs::File::open(disk.mount_point()).unwrap()).unwrap();
     let cut_points = disk.cut_points();
     let mut lost = 0;
-    for seed in 0..images() {
-        let cut = cut_points[cut_points.len() * seed as usize / images() as usize];
+    for seed in 0..image_count() {
+        let cut = cut_points[cut_points.len() * seed as usize / image_count() as usize];
         lost += disk
             .with_image(cut, seed, |root| missing(root, &acknowledged, cut).len())
             .unwrap();
     }
     assert!(lost > 0);
-    // Synced at last, all of it is there.
+    // After the syncfs, nothing is missing.
     assert_eq!(
         disk.with_image(disk.now(), 1, |root| missing(root, &acknowledged, disk.now()))
             .unwrap(),
@@ -73,7 +73,7 @@ fn a_writer_that_does_not_sync_loses_something() {
 }
 
 #[test]
-fn a_writer_that_does_not_sync_the_directory_loses_a_name() {
+fn rename_without_directory_sync_can_be_lost() {
     let disk = PowerCutDisk::new(SIZE).unwrap();
     let acknowledged = write(&disk, 30, "no-dir-sync");
     let lost = (5..15).map(|seed| {
@@ -84,13 +84,15 @@ fn a_writer_that_does_not_sync_the_directory_loses_a_name() {
     assert!(lost.sum::<usize>() > 0);
 }
 
-/// Set for the process that [`what_a_killed_process_left_is_taken_down`] kills: where it says what it mounted.
-const HOLDER: &str = "POWER_CUT_HOLDER";
+/// Set for the child of [`cleans_up_mounts_of_killed_process`]: the file to which it writes its mount points.
+const MOUNT_LIST_ENV: &str = "POWER_CUT_HOLDER";
 
 #[test]
 #[ignore = "the half of another test that is killed"]
 fn hold_a_disk_until_killed() {
-    let Some(said) = std::env::var_os(HOLDER) else { return };
+    let Some(said) = std::env::var_os(MOUNT_LIST_ENV) else {
+        return;
+    };
     let disk = PowerCutDisk::new(SIZE).unwrap();
     fs::write(disk.mount_point().join("dirty"), [7; 100_000]).unwrap();
     let image = disk.image(disk.now(), 1).unwrap();
@@ -104,12 +106,12 @@ fn hold_a_disk_until_killed() {
 }
 
 #[test]
-fn what_a_killed_process_left_is_taken_down() {
+fn cleans_up_mounts_of_killed_process() {
     let dir = tempfile::tempdir().unwrap();
     let said = dir.path().join("said");
     let mut holder = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "--ignored", "hold_a_disk_until_killed"])
-        .env(HOLDER, &said)
+        .env(MOUNT_LIST_ENV, &said)
         .env("TMPDIR", dir.path())
         .stdout(Stdio::null())
         .spawn()
@@ -157,7 +159,7 @@ fn a_panic_leaves_nothing_mounted() {
 }
 
 #[test]
-fn a_cut_in_the_future_is_refused() {
+fn rejects_cut_point_beyond_log_end() {
     let disk = PowerCutDisk::new(SIZE).unwrap();
     let other = PowerCutDisk::new(SIZE).unwrap();
     fs::write(other.mount_point().join("a"), "a").unwrap();
@@ -171,11 +173,11 @@ fn a_cut_in_the_future_is_refused() {
     );
 }
 
-fn images() -> u64 {
+fn image_count() -> u64 {
     std::env::var("POWER_CUT_IMAGES").map_or(IMAGES, |count| count.parse().unwrap())
 }
 
-/// Runs the writer to its end; each acknowledged number with the place in the log at which it was.
+/// Runs the writer to completion. Returns each acknowledged number with its cut point.
 fn write(disk: &PowerCutDisk, count: u32, mode: &str) -> Vec<(u32, CutPoint)> {
     let mut writer = Command::new(env!("CARGO_BIN_EXE_power-cut-writer"))
         .arg(disk.mount_point())
@@ -198,7 +200,7 @@ fn write(disk: &PowerCutDisk, count: u32, mode: &str) -> Vec<(u32, CutPoint)> {
     acknowledged
 }
 
-/// The numbers that were acknowledged before the cut and are not whole in the image.
+/// The numbers acknowledged before the cut whose data is missing or incomplete in the image.
 fn missing(root: &Path, acknowledged: &[(u32, CutPoint)], cut: CutPoint) -> Vec<u32> {
     let all = fs::read_to_string(root.join("all")).unwrap_or_default();
     let lines: Vec<&str> = all.lines().collect();

@@ -1,4 +1,4 @@
-//! Tells the library whether this package carries the broker.
+//! Sets `cfg(carries_broker)` if the package bundles the broker binary.
 
 use std::path::Path;
 

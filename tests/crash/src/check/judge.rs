@@ -1,85 +1,85 @@
-//! Whether what is in a partition can have come of what was sent there. Pure: a ledger and records in, a verdict out.
+//! Verifies a partition's records against the ledger of produce requests. Does no I/O.
 //!
-//! The rules: offsets follow each other from 0. A batch is there once, whole, at the offset with which it was acknowledged,
-//! or not at all. A writer's batches are in the order in which it sent them, and of one connection none is there behind one
-//! that is missing. What had to be kept is there, and so is what a consumer read.
+//! Rules: offsets are consecutive from 0. A batch is either absent, or present once, complete and at its acknowledged
+//! offset. A writer's batches appear in the order sent, with no gap among those sent on one connection. All guaranteed
+//! batches are present, as are all records that a consumer has read.
 
 use std::collections::BTreeMap;
 
 use power_cut::CutPoint;
 
 use crate::client::Acks;
-use crate::ledger::{Moment, Outcome, PartitionLedger, Sent};
+use crate::ledger::{DiskTime, Outcome, PartitionLedger, SentBatch};
 use crate::payload::WriterId;
 
-/// What had to be kept.
+/// Which writes must survive the crash.
 #[derive(Debug, Clone, Copy)]
-pub enum Keeps {
-    /// All that was acknowledged: the page cache survives a killed process.
-    Everything,
-    /// What was acknowledged with acks=all when the power was cut.
+pub enum Guarantee {
+    /// All acknowledged writes, because the page cache survives a process kill.
+    AllAcknowledged,
+    /// Writes acknowledged with acks=all before the power cut.
     Synced(CutPoint),
-    /// The same in a cluster, where a batch has no place for good before its answer: a later leader may have given it another.
+    /// Like `Synced`, in a cluster. There a batch's offset is not final until it is acknowledged: a later leader may
+    /// assign another.
     Replicated(CutPoint),
 }
 
-impl Keeps {
-    /// Whether what happened at a moment had happened by now.
-    pub fn had_happened(self, at: Moment) -> bool {
+impl Guarantee {
+    /// Whether an event at time `at` happened before the crash.
+    pub fn precedes_crash(self, at: DiskTime) -> bool {
         match self {
-            Keeps::Everything => true,
-            Keeps::Synced(cut) | Keeps::Replicated(cut) => at.is_some_and(|at| at <= cut),
+            Guarantee::AllAcknowledged => true,
+            Guarantee::Synced(cut) | Guarantee::Replicated(cut) => at.is_some_and(|at| at <= cut),
         }
     }
 
-    fn keeps_place(self, at: Moment) -> bool {
-        !matches!(self, Keeps::Replicated(_)) || self.had_happened(at)
+    fn is_offset_final(self, at: DiskTime) -> bool {
+        !matches!(self, Guarantee::Replicated(_)) || self.precedes_crash(at)
     }
 
-    fn keeps(self, acks: Acks, at: Moment) -> bool {
+    fn must_survive(self, acks: Acks, at: DiskTime) -> bool {
         match self {
-            Keeps::Everything => true,
-            Keeps::Synced(_) | Keeps::Replicated(_) => acks == Acks::All && self.had_happened(at),
+            Guarantee::AllAcknowledged => true,
+            Guarantee::Synced(_) | Guarantee::Replicated(_) => acks == Acks::All && self.precedes_crash(at),
         }
     }
 }
 
-/// A record as it was read back. Its place in the list is its offset.
+/// A record read back after the crash. Its index in the list is its offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Found {
-    /// Who wrote it.
+pub struct FoundRecord {
     pub writer: WriterId,
-    /// Which of the writer's.
+    /// The writer's sequence number for this record.
     pub sequence: u64,
 }
 
-/// What came of a partition.
+/// The result of verifying one partition.
 #[derive(Debug, Clone, Default)]
 pub struct Verdict {
-    /// What no crash explains.
+    /// Anomalies other than data loss, such as duplicates or reordering.
     pub violations: Vec<String>,
-    /// What had to be kept and is not there.
+    /// Data that should have survived but is missing.
     pub lost: Vec<String>,
     /// Records in `lost`.
     pub lost_records: u64,
-    /// Records that had to be there, and are.
+    /// Records that were guaranteed to survive, and did.
     pub kept_records: u64,
-    /// Records that could be missing, and are there.
-    pub lucky_records: u64,
-    /// Where each batch is, by its number in the ledger.
-    pub found_at: Vec<Option<i64>>,
+    /// Records that survived without being guaranteed to.
+    pub optional_records: u64,
+    /// The offset at which each batch was found, indexed by its position in the ledger.
+    pub base_offsets: Vec<Option<i64>>,
 }
 
-/// Judges a partition by its ledger, given its records from offset 0 on.
-pub fn judge(ledger: &PartitionLedger, found: &[Found], keeps: Keeps) -> Verdict {
+/// Verifies a partition's records, starting at offset 0, against its ledger.
+pub fn verify_partition(ledger: &PartitionLedger, found: &[FoundRecord], guarantee: Guarantee) -> Verdict {
     let mut verdict = Verdict {
-        found_at: vec![None; ledger.sent.len()],
+        base_offsets: vec![None; ledger.sent.len()],
         ..Verdict::default()
     };
-    place(ledger, found, keeps, &mut verdict);
-    missing(ledger, keeps, &mut verdict);
-    for seen in ledger.seen.iter().filter(|seen| keeps.had_happened(seen.at)) {
-        let expected = Found {
+    locate_batches(ledger, found, guarantee, &mut verdict);
+    check_missing(ledger, guarantee, &mut verdict);
+    for seen in ledger.consumed.iter().filter(|seen| guarantee.precedes_crash(seen.at)) {
+        let expected = FoundRecord {
             writer: seen.writer,
             sequence: seen.sequence,
         };
@@ -104,17 +104,19 @@ pub fn judge(ledger: &PartitionLedger, found: &[Found], keeps: Keeps) -> Verdict
     verdict
 }
 
-/// Finds the batch of each record.
-fn place(ledger: &PartitionLedger, found: &[Found], keeps: Keeps, verdict: &mut Verdict) {
+/// Matches each record to the batch in which it was sent.
+fn locate_batches(ledger: &PartitionLedger, found: &[FoundRecord], guarantee: Guarantee, verdict: &mut Verdict) {
     let numbers: BTreeMap<(WriterId, u64), usize> = (ledger.sent.iter().enumerate())
-        .map(|(number, sent)| ((sent.writer, sent.first), number))
+        .map(|(number, sent)| ((sent.writer, sent.first_seq), number))
         .collect();
     let mut newest: BTreeMap<WriterId, u64> = BTreeMap::new();
     let mut offset = 0;
     while let Some(record) = found.get(offset) {
         let batch = (numbers.range(..=(record.writer, record.sequence)).next_back())
             .map(|(_, number)| (*number, &ledger.sent[*number]))
-            .filter(|(_, sent)| sent.writer == record.writer && record.sequence < sent.first + u64::from(sent.count));
+            .filter(|(_, sent)| {
+                sent.writer == record.writer && record.sequence < sent.first_seq + u64::from(sent.count)
+            });
         let Some((number, sent)) = batch else {
             verdict.violations.push(format!(
                 "at {offset}: record {} of writer {}, which nobody sent",
@@ -125,78 +127,83 @@ fn place(ledger: &PartitionLedger, found: &[Found], keeps: Keeps, verdict: &mut 
         };
         let length = (found[offset..].iter().zip(record.sequence..))
             .take_while(|(found, sequence)| found.writer == sent.writer && found.sequence == *sequence)
-            .take((sent.first + u64::from(sent.count) - record.sequence) as usize)
+            .take((sent.first_seq + u64::from(sent.count) - record.sequence) as usize)
             .count();
-        if record.sequence != sent.first || length != sent.count as usize {
+        if record.sequence != sent.first_seq || length != sent.count as usize {
             verdict.violations.push(format!(
                 "at {offset}: records {} to {} of {}",
                 record.sequence,
                 record.sequence + length as u64 - 1,
-                name(sent)
+                describe_batch(sent)
             ));
         }
-        if let Some(earlier) = verdict.found_at[number] {
+        if let Some(earlier) = verdict.base_offsets[number] {
             verdict
                 .violations
-                .push(format!("at {offset}: {} is at {earlier} too", name(sent)));
+                .push(format!("at {offset}: {} is at {earlier} too", describe_batch(sent)));
         } else {
-            verdict.found_at[number] = Some(offset as i64);
+            verdict.base_offsets[number] = Some(offset as i64);
             if let Some(newest) = newest
-                .insert(sent.writer, sent.first)
-                .filter(|newest| *newest > sent.first)
+                .insert(sent.writer, sent.first_seq)
+                .filter(|newest| *newest > sent.first_seq)
             {
-                verdict
-                    .violations
-                    .push(format!("at {offset}: {} comes after its {newest}", name(sent)));
+                verdict.violations.push(format!(
+                    "at {offset}: {} comes after its {newest}",
+                    describe_batch(sent)
+                ));
             }
         }
         if let Outcome::Acknowledged { base_offset, at } = sent.outcome
-            && keeps.keeps_place(at)
+            && guarantee.is_offset_final(at)
             && base_offset != offset as i64
         {
-            verdict
-                .violations
-                .push(format!("at {offset}: {}, acknowledged at {base_offset}", name(sent)));
+            verdict.violations.push(format!(
+                "at {offset}: {}, acknowledged at {base_offset}",
+                describe_batch(sent)
+            ));
         }
         offset += length;
     }
 }
 
-/// Looks for what is not there.
-fn missing(ledger: &PartitionLedger, keeps: Keeps, verdict: &mut Verdict) {
-    // Of each writer: its connection, and what is missing of it.
+/// Reports lost batches, and gaps among the batches of one connection.
+fn check_missing(ledger: &PartitionLedger, guarantee: Guarantee, verdict: &mut Verdict) {
+    // Per writer: the connection and first sequence number of its latest missing batch.
     let mut gaps: BTreeMap<WriterId, (u32, u64)> = BTreeMap::new();
-    for (sent, found_at) in ledger.sent.iter().zip(&verdict.found_at) {
-        let kept = matches!(sent.outcome, Outcome::Acknowledged { at, .. } if keeps.keeps(sent.acks, at));
+    for (sent, found_at) in ledger.sent.iter().zip(&verdict.base_offsets) {
+        let kept = matches!(sent.outcome, Outcome::Acknowledged { at, .. } if guarantee.must_survive(sent.acks, at));
         match found_at {
             Some(_) if kept => verdict.kept_records += u64::from(sent.count),
-            Some(_) => verdict.lucky_records += u64::from(sent.count),
+            Some(_) => verdict.optional_records += u64::from(sent.count),
             None if kept => {
                 verdict.lost_records += u64::from(sent.count);
-                verdict
-                    .lost
-                    .push(format!("{} is missing: {:?} {:?}", name(sent), sent.acks, sent.outcome));
+                verdict.lost.push(format!(
+                    "{} is missing: {:?} {:?}",
+                    describe_batch(sent),
+                    sent.acks,
+                    sent.outcome
+                ));
             }
             None => {}
         }
         match (found_at, gaps.get(&sent.writer)) {
             (None, _) => {
-                gaps.insert(sent.writer, (sent.session, sent.first));
+                gaps.insert(sent.writer, (sent.session, sent.first_seq));
             }
             (Some(offset), Some((session, gap))) if *session == sent.session => verdict.violations.push(format!(
                 "at {offset}: {} is there, but not what it sent before it, {gap}",
-                name(sent)
+                describe_batch(sent)
             )),
             (Some(_), _) => {}
         }
     }
 }
 
-fn name(sent: &Sent) -> String {
-    let last = sent.first + u64::from(sent.count) - 1;
+fn describe_batch(sent: &SentBatch) -> String {
+    let last = sent.first_seq + u64::from(sent.count) - 1;
     let kind = if sent.producer.is_some() { "idempotent " } else { "" };
     format!(
         "batch {}..={last} of {kind}writer {} (connection {})",
-        sent.first, sent.writer, sent.session
+        sent.first_seq, sent.writer, sent.session
     )
 }

@@ -1,4 +1,4 @@
-//! Reads everything back from a running broker and judges it.
+//! Reads all data back from a running broker and verifies it against the ledger.
 
 mod judge;
 #[cfg(test)]
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use judge::{Found, Keeps, Verdict, judge};
+pub use judge::{FoundRecord, Guarantee, Verdict, verify_partition};
 
 use crate::client::{Acks, Brokers, ClientError, EARLIEST, LATEST, ProducerIdentity, TopicDescription};
 use crate::ledger::{CommitEntry, Ledger, PartitionId, PartitionLedger};
@@ -16,133 +16,134 @@ use crate::load::churn;
 use crate::payload;
 use storage::compression::Codec;
 
-/// Of how many identities per partition, the newest ones, the last batch is sent once more.
-const REPEATED_IDENTITIES: usize = 3;
-/// Violations that are told of one partition.
-const MAX_TOLD: usize = 10;
+/// The check resends the last batch of this many of each partition's newest idempotent producers.
+const RESENT_PRODUCERS: usize = 3;
+/// Maximum number of violations reported per partition.
+const MAX_REPORTED: usize = 10;
 
-/// What has been read so far of each partition, from offset 0 on; grows with each check.
-pub type ReadBack = BTreeMap<PartitionId, Vec<Found>>;
+/// The records read so far from each partition, starting at offset 0. Each check extends them.
+pub type ReadBack = BTreeMap<PartitionId, Vec<FoundRecord>>;
 
-/// What a check found.
+/// The result of a check.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// What no crash explains.
+    /// Anomalies other than data loss, such as duplicates or reordering.
     pub violations: Vec<String>,
-    /// Batches that had to be kept and are not there.
+    /// Batches that should have survived but are missing.
     pub lost: Vec<String>,
-    /// Topics that had to be kept and are not there.
+    /// Topics that should have survived but are missing.
     pub lost_topics: Vec<String>,
-    /// Commits that had to be kept and are not there.
+    /// Offset commits that should have survived but are missing.
     pub lost_commits: Vec<String>,
     /// Records in `lost`.
     pub lost_records: u64,
-    /// Records that had to be there, and are.
+    /// Records that were guaranteed to survive, and did.
     pub kept_records: u64,
-    /// Records that could be missing, and are there.
-    pub lucky_records: u64,
-    /// Batches sent again and recognised.
-    pub repeats: u64,
-    /// Commits and topics that had to be there, and are.
-    pub kept_others: u64,
+    /// Records that survived without being guaranteed to.
+    pub optional_records: u64,
+    /// Batches resent to check deduplication.
+    pub resent_batches: u64,
+    /// Offset commits and topics that were guaranteed to survive, and did.
+    pub kept_commits_and_topics: u64,
 }
 
 impl Report {
-    /// Everything that is wrong.
+    /// Returns all violations and losses.
     pub fn problems(&self) -> Vec<String> {
         let all = [&self.violations, &self.lost_topics, &self.lost_commits, &self.lost];
         all.into_iter().flatten().cloned().collect()
     }
 
     fn add(&mut self, partition: &PartitionId, verdict: &Verdict) {
-        let told = |lines: &[String]| -> Vec<String> {
-            let mut told: Vec<_> = lines
+        let reported = |lines: &[String]| -> Vec<String> {
+            let mut reported: Vec<_> = lines
                 .iter()
-                .take(MAX_TOLD)
+                .take(MAX_REPORTED)
                 .map(|line| format!("{partition}: {line}"))
                 .collect();
-            if lines.len() > MAX_TOLD {
-                told.push(format!("{partition}: and {} more", lines.len() - MAX_TOLD));
+            if lines.len() > MAX_REPORTED {
+                reported.push(format!("{partition}: and {} more", lines.len() - MAX_REPORTED));
             }
-            told
+            reported
         };
-        self.violations.extend(told(&verdict.violations));
-        self.lost.extend(told(&verdict.lost));
+        self.violations.extend(reported(&verdict.violations));
+        self.lost.extend(reported(&verdict.lost));
         self.lost_records += verdict.lost_records;
         self.kept_records += verdict.kept_records;
-        self.lucky_records += verdict.lucky_records;
+        self.optional_records += verdict.optional_records;
     }
 }
 
-/// Reads on from where `read_back` ends, and judges everything. An error is the broker's failure to answer.
+/// Reads the records after those in `read_back` and verifies all of them. Returns an error only if a request fails.
 pub fn check(
     address: SocketAddr,
     ledger: &Ledger,
     read_back: &mut ReadBack,
-    keeps: Keeps,
+    guarantee: Guarantee,
 ) -> Result<Report, ClientError> {
-    check_brokers(&mut Brokers::open([address])?, ledger, read_back, keeps)
+    check_brokers(&mut Brokers::open([address])?, ledger, read_back, guarantee)
 }
 
-/// As [`check`], of a cluster too.
+/// Like [`check`], for one broker or a cluster.
 pub fn check_brokers(
     brokers: &mut Brokers,
     ledger: &Ledger,
     read_back: &mut ReadBack,
-    keeps: Keeps,
+    guarantee: Guarantee,
 ) -> Result<Report, ClientError> {
     let mut report = Report::default();
-    let partitions = check_topics(brokers, ledger, keeps, &mut report)?;
+    let partitions = check_topics(brokers, ledger, guarantee, &mut report)?;
     for partition in &partitions {
         let sent = ledger.partition(partition);
         let found = read_back.entry(partition.clone()).or_default();
-        read_on(brokers, partition, found, &mut report)?;
-        let verdict = judge(&sent, found, keeps);
+        read_to_end(brokers, partition, found, &mut report)?;
+        let verdict = verify_partition(&sent, found, guarantee);
         report.add(partition, &verdict);
         if verdict.violations.is_empty() {
-            repeat(brokers, partition, &sent, &verdict, found.len() as i64, &mut report)?;
+            check_deduplication(brokers, partition, &sent, &verdict, found.len() as i64, &mut report)?;
         }
     }
     for (group, entry) in ledger.commits() {
-        check_commits(brokers, &group, &entry, &partitions, keeps, &mut report)?;
+        check_commits(brokers, &group, &entry, &partitions, guarantee, &mut report)?;
     }
-    let identity = brokers.ask(|it| it.init_producer_id())?;
-    let given_before = match ledger.identity_given(identity) {
-        Some(at) => keeps.had_happened(at),
+    let identity = brokers.call(|it| it.init_producer_id())?;
+    let is_reused = match ledger.producer_allocated_at(identity) {
+        Some(at) => guarantee.precedes_crash(at),
         None => false,
     };
-    if given_before {
+    if is_reused {
         report.violations.push(format!("{identity:?} is given out once more"));
     }
-    if matches!(keeps, Keeps::Everything) {
-        ledger.identity(identity);
+    if matches!(guarantee, Guarantee::AllAcknowledged) {
+        ledger.record_producer(identity);
     }
     Ok(report)
 }
 
-/// Whether an acknowledged topic is there with its id, and every other whole or not at all. Returns the partitions.
+/// Checks that every acknowledged topic exists with its id, and that every other topic is complete or absent. Returns
+/// the existing partitions.
 fn check_topics(
     brokers: &mut Brokers,
     ledger: &Ledger,
-    keeps: Keeps,
+    guarantee: Guarantee,
     report: &mut Report,
 ) -> Result<BTreeSet<PartitionId>, ClientError> {
     let known = ledger.topics();
-    let is_settled = |described: &Vec<TopicDescription>| {
+    let has_converged = |described: &Vec<TopicDescription>| {
         let mut kept = known
             .iter()
-            .filter(|(_, entry)| entry.created.is_some_and(|(_, at)| keeps.had_happened(at)));
+            .filter(|(_, entry)| entry.created.is_some_and(|(_, at)| guarantee.precedes_crash(at)));
         let mut partitions = described.iter().flat_map(|topic| &topic.partitions);
         kept.all(|(name, _)| described.iter().any(|topic| topic.name == **name))
             && partitions.all(|(_, error, leader)| *error == 0 && *leader >= 0)
     };
-    let described = brokers.ask_until(|it| it.describe_topics(None), is_settled)?;
+    let described = brokers.call_until(|it| it.describe_topics(None), has_converged)?;
     let described: BTreeMap<String, TopicDescription> = (described.into_iter())
         .map(|topic| (topic.name.clone(), topic))
         .collect();
     let mut partitions = BTreeSet::new();
     for (name, entry) in ledger.topics() {
-        let kept = entry.created.filter(|(_, at)| keeps.had_happened(*at));
+        let kept = entry.created.filter(|(_, at)| guarantee.precedes_crash(*at));
         let Some(topic) = described.get(&*name) else {
             if kept.is_some() {
                 report.lost_topics.push(format!("topic {name} is missing"));
@@ -152,19 +153,22 @@ fn check_topics(
                     topic: name.clone(),
                     index,
                 };
-                report.add(&partition, &judge(&ledger.partition(&partition), &[], keeps));
+                report.add(
+                    &partition,
+                    &verify_partition(&ledger.partition(&partition), &[], guarantee),
+                );
             }
             continue;
         };
-        report.kept_others += u64::from(kept.is_some());
+        report.kept_commits_and_topics += u64::from(kept.is_some());
         if let Some((id, _)) = entry.created.filter(|(id, _)| *id != topic.id) {
             report
                 .violations
                 .push(format!("topic {name} had id {id}, now it has {}", topic.id));
         }
-        let whole = topic.partitions.len() == entry.partitions as usize
+        let is_complete = topic.partitions.len() == entry.partitions as usize
             && (topic.partitions.iter().zip(0..)).all(|(one, index)| one.0 == index && one.1 == 0 && one.2 >= 0);
-        if !whole {
+        if !is_complete {
             let found = &topic.partitions;
             (report.violations).push(format!(
                 "topic {name} with {} partitions has {found:?}",
@@ -186,16 +190,16 @@ fn check_topics(
     Ok(partitions)
 }
 
-/// Reads a partition from where `found` ends to its end.
-fn read_on(
+/// Appends the partition's remaining records to `found`.
+fn read_to_end(
     brokers: &mut Brokers,
     partition: &PartitionId,
-    found: &mut Vec<Found>,
+    found: &mut Vec<FoundRecord>,
     report: &mut Report,
 ) -> Result<(), ClientError> {
     let PartitionId { topic, index } = partition;
-    let earliest = brokers.ask(|it| it.list_offset(topic, *index, EARLIEST))?;
-    let latest = brokers.ask(|it| it.list_offset(topic, *index, LATEST))?;
+    let earliest = brokers.call(|it| it.list_offset(topic, *index, EARLIEST))?;
+    let latest = brokers.call(|it| it.list_offset(topic, *index, LATEST))?;
     if earliest != 0 {
         report.violations.push(format!("{partition}: begins at {earliest}"));
     }
@@ -208,7 +212,7 @@ fn read_on(
     }
     while (found.len() as i64) < latest {
         let next = found.len() as i64;
-        let fetched = brokers.ask(|it| it.fetch(topic, *index, next, 1000))?;
+        let fetched = brokers.call(|it| it.fetch(topic, *index, next, 1000))?;
         for record in fetched
             .batches
             .iter()
@@ -224,7 +228,7 @@ fn read_on(
                 return Ok(());
             }
             match payload::identify(record) {
-                Ok((writer, sequence)) => found.push(Found { writer, sequence }),
+                Ok((writer, sequence)) => found.push(FoundRecord { writer, sequence }),
                 Err(problem) => {
                     report.violations.push(format!("{partition}: {problem}"));
                     return Ok(());
@@ -241,8 +245,9 @@ fn read_on(
     Ok(())
 }
 
-/// Sends the last batch of some producers once more: the broker must know it still, and answer with its place.
-fn repeat(
+/// Resends the last batch of some idempotent producers. The broker must detect the duplicate and return the original
+/// offset.
+fn check_deduplication(
     brokers: &mut Brokers,
     partition: &PartitionId,
     ledger: &PartitionLedger,
@@ -251,32 +256,32 @@ fn repeat(
     report: &mut Report,
 ) -> Result<(), ClientError> {
     let mut last: BTreeMap<ProducerIdentity, (usize, i64)> = BTreeMap::new();
-    for (number, found_at) in verdict.found_at.iter().enumerate() {
+    for (number, found_at) in verdict.base_offsets.iter().enumerate() {
         if let (Some((identity, _)), Some(at)) = (ledger.sent[number].producer, found_at) {
             last.insert(identity, (number, *at));
         }
     }
     let PartitionId { topic, index } = partition;
-    for (number, at) in last.into_values().rev().take(REPEATED_IDENTITIES) {
+    for (number, at) in last.into_values().rev().take(RESENT_PRODUCERS) {
         let sent = &ledger.sent[number];
         let batch = payload::batch(
             sent.writer,
-            sent.first,
+            sent.first_seq,
             sent.count,
             sent.producer,
             Codec::None,
             1_700_000_000_000,
         );
-        let answer = brokers.ask(|it| it.produce(topic, *index, batch.clone(), Acks::All))?;
-        if answer != at {
+        let response = brokers.call(|it| it.produce(topic, *index, batch.clone(), Acks::All))?;
+        if response != at {
             report.violations.push(format!(
-                "{partition}: the batch at {at} was sent again by {:?}, and answered with {answer}",
+                "{partition}: the batch at {at} was sent again by {:?}, and answered with {response}",
                 sent.producer
             ));
         }
-        report.repeats += 1;
+        report.resent_batches += 1;
     }
-    let latest = brokers.ask(|it| it.list_offset(topic, *index, LATEST))?;
+    let latest = brokers.call(|it| it.list_offset(topic, *index, LATEST))?;
     if latest != end {
         report
             .violations
@@ -285,13 +290,13 @@ fn repeat(
     Ok(())
 }
 
-/// Whether a group's offsets are those of its last acknowledged commit, or of a later one that was sent.
+/// Checks that a group's offsets come from its last acknowledged commit, or from a later unacknowledged one.
 fn check_commits(
     brokers: &mut Brokers,
     group: &str,
     entry: &CommitEntry,
     partitions: &BTreeSet<PartitionId>,
-    keeps: Keeps,
+    guarantee: Guarantee,
     report: &mut Report,
 ) -> Result<(), ClientError> {
     let first = PartitionId {
@@ -299,10 +304,10 @@ fn check_commits(
         index: 0,
     };
     let kept = (entry.acknowledged.iter().rev())
-        .find(|(_, at)| keeps.had_happened(*at))
+        .find(|(_, at)| guarantee.precedes_crash(*at))
         .map_or(-1, |(offset, _)| *offset);
     if !partitions.contains(&first) {
-        // The power was cut before its topic was there.
+        // The power cut happened before the topic was created.
         if kept > 0 {
             report
                 .lost_commits
@@ -310,29 +315,31 @@ fn check_commits(
         }
         return Ok(());
     }
-    brokers.ask(|it| it.find_coordinator(group))?;
+    brokers.call(|it| it.find_coordinator(group))?;
     let all: Vec<i32> = (0..entry.partitions).collect();
     for (index, found) in brokers
-        .ask(|it| it.committed(group, &entry.topic, &all))?
+        .call(|it| it.committed(group, &entry.topic, &all))?
         .into_iter()
         .enumerate()
     {
         let subject = format!("group {group}, {}-{index}", entry.topic);
         if found.offset < kept {
             (report.lost_commits).push(format!("{subject}: {kept} was committed, now it is {}", found.offset));
-        } else if found.offset > entry.attempted || (found.offset > 0 && found.metadata != commit_text(found.offset)) {
+        } else if found.offset > entry.attempted
+            || (found.offset > 0 && found.metadata != commit_metadata(found.offset))
+        {
             (report.violations).push(format!(
                 "{subject}: {found:?}, but nothing after {} was sent",
                 entry.attempted
             ));
         } else if kept > 0 {
-            report.kept_others += 1;
+            report.kept_commits_and_topics += 1;
         }
     }
     Ok(())
 }
 
-/// The text that goes with a commit of the load.
-pub fn commit_text(offset: i64) -> String {
+/// The metadata string that the workload commits with `offset`.
+pub fn commit_metadata(offset: i64) -> String {
     format!("commit {offset}")
 }

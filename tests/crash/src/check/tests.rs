@@ -1,54 +1,58 @@
-use super::{Found, Keeps, Verdict, judge};
+use super::{FoundRecord, Guarantee, Verdict, verify_partition};
 use crate::client::{Acks, ProducerIdentity};
-use crate::ledger::{Outcome, PartitionLedger, Seen, Sent};
+use crate::ledger::{ConsumedRecord, Outcome, PartitionLedger, SentBatch};
 
-fn sent(writer: u32, session: u32, first: u64, count: u32, base_offset: Option<i64>) -> Sent {
+fn sent_batch(writer: u32, session: u32, first_seq: u64, count: u32, base_offset: Option<i64>) -> SentBatch {
     let outcome = base_offset.map_or(Outcome::Unknown, |base_offset| Outcome::Acknowledged {
         base_offset,
         at: None,
     });
-    Sent {
+    SentBatch {
         writer,
         session,
-        first,
+        first_seq,
         count,
         acks: Acks::All,
-        producer: (writer == 1).then_some((ProducerIdentity { id: 7, epoch: 0 }, first as i32)),
+        producer: (writer == 1).then_some((ProducerIdentity { id: 7, epoch: 0 }, first_seq as i32)),
         outcome,
     }
 }
 
 /// `"1:0-2 2:0-0"`: records 0 to 2 of writer 1, then record 0 of writer 2.
-fn found(text: &str) -> Vec<Found> {
+fn parse_records(text: &str) -> Vec<FoundRecord> {
     let run = |run: &str| {
         let (writer, range) = run.split_once(':').unwrap();
         let (first, last) = range.split_once('-').unwrap();
         let writer = writer.parse().unwrap();
         let (first, last): (u64, u64) = (first.parse().unwrap(), last.parse().unwrap());
-        (first..=last).map(move |sequence| Found { writer, sequence })
+        (first..=last).map(move |sequence| FoundRecord { writer, sequence })
     };
     text.split_whitespace().flat_map(run).collect()
 }
 
-/// Writer 1 sends 0–2 (at 0), 3–4 (at 4), and without an answer 5 and 6; writer 2 sends 0 (at 3), and 1 without an answer,
-/// and on another connection 2.
+/// Verifies against this ledger: writer 1 sent 0–2 (acknowledged at offset 0), 3–4 (at 4), then 5 and 6
+/// (unacknowledged). Writer 2 sent 0 (at 3), 1 (unacknowledged), and 2 on a new connection.
 fn verdict(text: &str) -> Verdict {
     let sent = vec![
-        sent(1, 1, 0, 3, Some(0)),
-        sent(2, 1, 0, 1, Some(3)),
-        sent(1, 1, 3, 2, Some(4)),
-        sent(1, 1, 5, 1, None),
-        sent(1, 1, 6, 1, None),
-        sent(2, 1, 1, 1, None),
-        sent(2, 2, 2, 1, None),
+        sent_batch(1, 1, 0, 3, Some(0)),
+        sent_batch(2, 1, 0, 1, Some(3)),
+        sent_batch(1, 1, 3, 2, Some(4)),
+        sent_batch(1, 1, 5, 1, None),
+        sent_batch(1, 1, 6, 1, None),
+        sent_batch(2, 1, 1, 1, None),
+        sent_batch(2, 2, 2, 1, None),
     ];
-    let seen = vec![Seen {
+    let consumed = vec![ConsumedRecord {
         offset: 3,
         writer: 2,
         sequence: 0,
         at: None,
     }];
-    judge(&PartitionLedger { sent, seen }, &found(text), Keeps::Everything)
+    verify_partition(
+        &PartitionLedger { sent, consumed },
+        &parse_records(text),
+        Guarantee::AllAcknowledged,
+    )
 }
 
 fn only_violation(text: &str) -> String {
@@ -59,7 +63,7 @@ fn only_violation(text: &str) -> String {
 }
 
 #[test]
-fn what_has_no_answer_may_be_there_or_not() {
+fn unacknowledged_batches_may_be_present_or_absent() {
     for (text, lucky) in [
         ("1:0-2 2:0-0 1:3-4", 0),
         ("1:0-2 2:0-0 1:3-4 1:5-6", 2),
@@ -72,21 +76,21 @@ fn what_has_no_answer_may_be_there_or_not() {
             verdict.violations.is_empty() && verdict.lost.is_empty(),
             "{text}: {verdict:?}"
         );
-        assert_eq!((verdict.kept_records, verdict.lucky_records), (6, lucky), "{text}");
+        assert_eq!((verdict.kept_records, verdict.optional_records), (6, lucky), "{text}");
     }
 }
 
 #[test]
-fn a_missing_tail_is_a_loss() {
+fn missing_tail_is_reported_as_loss() {
     let verdict = verdict("1:0-2 2:0-0");
     assert_eq!((verdict.lost.len(), verdict.lost_records), (1, 2));
     assert!(verdict.violations.is_empty());
-    // Of a consumer too.
+    // A missing record that a consumer has read counts as another loss.
     assert_eq!(super::tests::verdict("1:0-2").lost.len(), 3);
 }
 
 #[test]
-fn a_batch_is_there_once_and_whole() {
+fn detects_duplicate_torn_and_unsent_batches() {
     assert!(only_violation("1:0-2 2:0-0 1:3-4 1:5-5 1:5-5").contains("is at 6 too"));
     assert!(only_violation("1:0-2 2:0-0 1:3-4 2:1-1 2:1-1").contains("is at 6 too"));
     let torn = verdict("1:0-2 2:0-0 1:3-3");
@@ -96,7 +100,7 @@ fn a_batch_is_there_once_and_whole() {
 }
 
 #[test]
-fn a_batch_is_where_and_when_it_was_sent() {
+fn detects_wrong_offsets_gaps_and_reordering() {
     let moved = verdict("1:0-2 1:3-4 2:0-0");
     assert!(
         moved.violations.iter().any(|text| text.contains("acknowledged at 4")),

@@ -1,4 +1,4 @@
-//! Topics and producer ids.
+//! Topic administration and InitProducerId.
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -10,50 +10,45 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::error::{check, lacks};
-use super::{ClientError, Connection, text, topic_name};
+use super::error::{check, omitted};
+use super::{ClientError, Connection, str_bytes, topic_name};
 
-/// How long the broker may take.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// A topic to be created.
 #[derive(Debug, Clone)]
 pub struct NewTopic<'a> {
-    /// Its name.
     pub name: &'a str,
-    /// How many partitions.
     pub partitions: i32,
-    /// Names and values that are not the broker's default.
+    /// Topic config overrides.
     pub configs: &'a [(&'a str, &'a str)],
 }
 
 /// A topic as Metadata describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Its name.
     pub name: String,
-    /// Its id, nil if the broker's Metadata is too old to tell.
+    /// Nil if the broker's Metadata version has no topic ids.
     pub id: Uuid,
-    /// Its partitions in order, each with its error code and its leader, or −1.
+    /// Index, error code and leader (−1 for none) of each partition, sorted by index.
     pub partitions: Vec<(i32, i16, i32)>,
 }
 
-/// Who an idempotent producer is.
+/// Producer id and epoch of an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerIdentity {
-    /// Its id.
     pub id: i64,
-    /// Its epoch.
     pub epoch: i16,
 }
 
 impl Connection {
-    /// Creates a topic with the default number of replicas; its id, nil if the broker's CreateTopics is too old to tell.
+    /// Creates a topic with the default replication factor. Returns its id, or nil if the CreateTopics version has
+    /// none.
     pub fn create_topic(&mut self, topic: &NewTopic<'_>) -> Result<Uuid, ClientError> {
         let configs = topic.configs.iter().map(|(name, value)| {
             CreatableTopicConfig::default()
-                .with_name(text(name))
-                .with_value(Some(text(value)))
+                .with_name(str_bytes(name))
+                .with_value(Some(str_bytes(value)))
         });
         let topic_request = CreatableTopic::default()
             .with_name(topic_name(topic.name))
@@ -63,9 +58,9 @@ impl Connection {
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic_request])
             .with_timeout_ms(TIMEOUT_MS);
-        let answer = self.call(&request)?;
-        let result = (answer.topics.iter().find(|result| result.name.as_str() == topic.name))
-            .ok_or_else(|| lacks("CreateTopics", topic.name))?;
+        let response = self.call(&request)?;
+        let result = (response.topics.iter().find(|result| result.name.as_str() == topic.name))
+            .ok_or_else(|| omitted("CreateTopics", topic.name))?;
         check(
             "CreateTopics",
             topic.name,
@@ -75,18 +70,20 @@ impl Connection {
         Ok(result.topic_id)
     }
 
-    /// Deletes a topic by its name.
     pub fn delete_topic(&mut self, name: &str) -> Result<(), ClientError> {
         let state = DeleteTopicState::default().with_name(Some(topic_name(name)));
         let request = DeleteTopicsRequest::default()
             .with_topics(vec![state])
             .with_timeout_ms(TIMEOUT_MS);
-        let answer = self.call(&request)?;
-        let result = answer.responses.first().ok_or_else(|| lacks("DeleteTopics", name))?;
+        let response = self.call(&request)?;
+        let result = response
+            .responses
+            .first()
+            .ok_or_else(|| omitted("DeleteTopics", name))?;
         check("DeleteTopics", name, result.error_code, result.error_message.as_deref())
     }
 
-    /// Gives a topic so many partitions.
+    /// Increases a topic's partition count to `count`.
     pub fn create_partitions(&mut self, name: &str, count: i32) -> Result<(), ClientError> {
         let topic = CreatePartitionsTopic::default()
             .with_name(topic_name(name))
@@ -95,8 +92,11 @@ impl Connection {
         let request = CreatePartitionsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(TIMEOUT_MS);
-        let answer = self.call(&request)?;
-        let result = answer.results.first().ok_or_else(|| lacks("CreatePartitions", name))?;
+        let response = self.call(&request)?;
+        let result = response
+            .results
+            .first()
+            .ok_or_else(|| omitted("CreatePartitions", name))?;
         check(
             "CreatePartitions",
             name,
@@ -105,7 +105,7 @@ impl Connection {
         )
     }
 
-    /// All topics, or those named; none is created by asking. A topic that is not there is left out.
+    /// Describes the named topics, or all, without auto-creation. Unknown topics are omitted.
     pub fn describe_topics(&mut self, names: Option<&[&str]>) -> Result<Vec<TopicDescription>, ClientError> {
         const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
         let topics = names.map(|names| {
@@ -115,9 +115,9 @@ impl Connection {
         let request = MetadataRequest::default()
             .with_topics(topics)
             .with_allow_auto_topic_creation(false);
-        let answer = self.call(&request)?;
+        let response = self.call(&request)?;
         let mut described = Vec::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
             if topic.error_code == UNKNOWN_TOPIC_OR_PARTITION {
                 continue;
@@ -136,18 +136,18 @@ impl Connection {
         Ok(described)
     }
 
-    /// An identity for a new idempotent producer.
+    /// Allocates an id for a new idempotent producer.
     pub fn init_producer_id(&mut self) -> Result<ProducerIdentity, ClientError> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_transaction_timeout_ms(TIMEOUT_MS)
             .with_producer_id(ProducerId(-1))
             .with_producer_epoch(-1);
-        let answer = self.call(&request)?;
-        check("InitProducerId", "a new producer", answer.error_code, None)?;
+        let response = self.call(&request)?;
+        check("InitProducerId", "a new producer", response.error_code, None)?;
         Ok(ProducerIdentity {
-            id: answer.producer_id.0,
-            epoch: answer.producer_epoch,
+            id: response.producer_id.0,
+            epoch: response.producer_epoch,
         })
     }
 }

@@ -1,6 +1,6 @@
-//! One connection: frames, versions, and the order of answers.
+//! A Kafka connection: framing, version negotiation and pipelining.
 //!
-//! Invariant: answers are taken in the order of the requests, as the protocol promises them; any other order is an error.
+//! Responses must arrive in request order, as the protocol guarantees. Any other order is an error.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufReader, Read, Write};
@@ -13,12 +13,11 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, enco
 
 use super::error::{ClientError, check};
 
-/// The longest answer that is read.
-const MAX_ANSWER_BYTES: usize = 64 << 20;
-/// A broker that does not answer for so long is taken as broken.
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// Connect, read and write timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// From these versions on topics go by id alone; this client names them.
-const NEWEST_WITH_NAMES: [(ApiKey, i16); 5] = [
+/// Later versions identify topics only by id, and this client uses names.
+const MAX_VERSIONS_WITH_NAMES: [(ApiKey, i16); 5] = [
     (ApiKey::Produce, 12),
     (ApiKey::Fetch, 12),
     (ApiKey::Metadata, 12),
@@ -26,19 +25,19 @@ const NEWEST_WITH_NAMES: [(ApiKey, i16); 5] = [
     (ApiKey::OffsetFetch, 9),
 ];
 
-/// A blocking connection to a broker, on which several requests can be under way.
+/// A blocking connection to a broker that allows several requests in flight.
 #[derive(Debug)]
 pub struct Connection {
     stream: BufReader<TcpStream>,
-    /// Key, version and correlation id of each request without an answer.
-    under_way: VecDeque<(i16, i16, i32)>,
+    /// API key, version and correlation id of each request that awaits a response.
+    in_flight: VecDeque<(i16, i16, i32)>,
     next_correlation: i32,
     /// By API key: the newest version that both sides know.
     versions: BTreeMap<i16, i16>,
 }
 
 impl Connection {
-    /// Connects and agrees on versions.
+    /// Connects and negotiates API versions.
     pub fn open(address: SocketAddr) -> Result<Self, ClientError> {
         let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
@@ -46,19 +45,21 @@ impl Connection {
         stream.set_write_timeout(Some(TIMEOUT))?;
         let mut connection = Connection {
             stream: BufReader::new(stream),
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             next_correlation: 0,
             versions: BTreeMap::from([(ApiKey::ApiVersions as i16, 3)]),
         };
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("weir-crash-tests"))
             .with_client_software_version(StrBytes::from_static_str("1"));
-        let answer = connection.call(&request)?;
-        check("ApiVersions", "the broker", answer.error_code, None)?;
-        connection.versions = (answer.api_keys.iter())
+        let response = connection.call(&request)?;
+        check("ApiVersions", "the broker", response.error_code, None)?;
+        connection.versions = (response.api_keys.iter())
             .filter_map(|api| {
                 let key = ApiKey::try_from(api.api_key).ok()?;
-                let named = NEWEST_WITH_NAMES.iter().find(|(with_names, _)| *with_names == key);
+                let named = MAX_VERSIONS_WITH_NAMES
+                    .iter()
+                    .find(|(with_names, _)| *with_names == key);
                 Some((
                     api.api_key,
                     named.map_or(api.max_version, |(_, newest)| api.max_version.min(*newest)),
@@ -68,7 +69,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// From now on requests of this API have this version, though topics may go by id alone in it.
+    /// Overrides the negotiated version of `api`, even with one that identifies topics only by id.
     pub fn use_version(&mut self, api: ApiKey, version: i16) {
         self.versions.insert(api as i16, version);
     }
@@ -78,26 +79,26 @@ impl Connection {
         self.stream.get_ref().try_clone()
     }
 
-    /// Requests without an answer so far.
-    pub fn under_way(&self) -> usize {
-        self.under_way.len()
+    /// The number of requests that await a response.
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.len()
     }
 
-    /// Sends a request and waits for its answer. No other may be under way.
+    /// Sends a request and waits for its response. No other request may be in flight.
     pub fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         self.send(request)?;
         self.receive::<R>()
     }
 
-    /// Sends a request; [`Connection::receive`] takes its answer.
+    /// Sends a request. Read the response with [`Connection::receive`].
     pub fn send<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
         let (version, correlation) = self.write(request)?;
-        self.under_way.push_back((R::KEY, version, correlation));
+        self.in_flight.push_back((R::KEY, version, correlation));
         Ok(())
     }
 
-    /// Sends a request that has no answer: Produce with acks 0.
-    pub fn send_without_answer<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
+    /// Sends a request that gets no response: Produce with acks=0.
+    pub fn send_without_response<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
         self.write(request).map(drop)
     }
 
@@ -124,9 +125,9 @@ impl Connection {
         Ok((version, correlation))
     }
 
-    /// Waits for the answer to the oldest request that has none, which must be an `R`.
+    /// Waits for the response to the oldest in-flight request, which must be an `R`.
     pub fn receive<R: Request>(&mut self) -> Result<R::Response, ClientError> {
-        let (key, version, correlation) = (self.under_way.pop_front())
+        let (key, version, correlation) = (self.in_flight.pop_front())
             .ok_or_else(|| ClientError::Protocol("an answer is awaited, but nothing was asked".to_owned()))?;
         if key != R::KEY {
             return Err(ClientError::Protocol(format!(
@@ -159,10 +160,10 @@ impl Connection {
         self.stream.read_exact(&mut length)?;
         let length = usize::try_from(i32::from_be_bytes(length))
             .ok()
-            .filter(|length| *length <= MAX_ANSWER_BYTES)
+            .filter(|length| *length <= MAX_RESPONSE_BYTES)
             .ok_or_else(|| ClientError::Protocol(format!("an answer of {} bytes", i32::from_be_bytes(length))))?;
-        let mut answer = vec![0; length];
-        self.stream.read_exact(&mut answer)?;
-        Ok(answer.into())
+        let mut response = vec![0; length];
+        self.stream.read_exact(&mut response)?;
+        Ok(response.into())
     }
 }

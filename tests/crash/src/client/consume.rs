@@ -6,40 +6,37 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 use storage::record_batch::{BatchHeader, HEADER_LEN, Record, Records, verify_crc};
 
-use super::error::{check, lacks};
+use super::error::{check, omitted};
 use super::{ClientError, Connection, topic_name};
 
 const MAX_BYTES: i32 = 4 << 20;
-/// A batch of the load is far smaller.
+/// Far larger than any batch of the workload.
 const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
 
-/// The timestamp that stands for the first offset.
+/// ListOffsets timestamp that requests the log start offset.
 pub const EARLIEST: i64 = -2;
-/// The timestamp that stands for the offset after the last.
+/// ListOffsets timestamp that requests the end offset.
 pub const LATEST: i64 = -1;
 
-/// What a Fetch brought.
+/// The result of a Fetch.
 #[derive(Debug, Clone)]
 pub struct Fetched {
-    /// All offsets below it may be read.
     pub high_watermark: i64,
-    /// The first offset that is there.
     pub log_start: i64,
-    /// The batches that came whole.
+    /// Complete batches only.
     pub batches: Vec<FetchedBatch>,
 }
 
 /// A batch with its records.
 #[derive(Debug, Clone)]
 pub struct FetchedBatch {
-    /// Its header.
     pub header: BatchHeader,
-    /// Its records, also those before the offset that was asked for.
+    /// Includes records before the fetch offset.
     pub records: Vec<Record>,
 }
 
 impl Connection {
-    /// The batches from an offset on, waiting up to `max_wait_ms` for the first; every CRC is checked.
+    /// Fetches batches from `offset`, waiting up to `max_wait_ms` for data. Verifies every CRC.
     pub fn fetch(
         &mut self,
         topic: &str,
@@ -70,7 +67,7 @@ impl Connection {
             .filter(|response| response.topic.as_str() == topic)
             .flat_map(|response| response.partitions)
             .find(|data| data.partition_index == partition)
-            .ok_or_else(|| lacks("Fetch", &subject))?;
+            .ok_or_else(|| omitted("Fetch", &subject))?;
         check("Fetch", &subject, data.error_code, None)?;
         let records = data
             .records
@@ -78,7 +75,7 @@ impl Connection {
         Ok(Fetched {
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
-            batches: whole_batches(&records)
+            batches: decode_batches(&records)
                 .map_err(|problem| ClientError::Protocol(format!("Fetch of {subject}: {problem}")))?,
         })
     }
@@ -86,29 +83,29 @@ impl Connection {
     /// The offset for a timestamp: [`EARLIEST`], [`LATEST`], or of the first record at or after it, or −1.
     pub fn list_offset(&mut self, topic: &str, partition: i32, timestamp: i64) -> Result<i64, ClientError> {
         let subject = format!("{topic}-{partition}");
-        let asked = ListOffsetsPartition::default()
+        let requested = ListOffsetsPartition::default()
             .with_partition_index(partition)
             .with_current_leader_epoch(-1)
             .with_timestamp(timestamp);
-        let asked = ListOffsetsTopic::default()
+        let requested = ListOffsetsTopic::default()
             .with_name(topic_name(topic))
-            .with_partitions(vec![asked]);
+            .with_partitions(vec![requested]);
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(-1))
-            .with_topics(vec![asked]);
-        let answer = self.call(&request)?;
-        let found = (answer.topics.iter())
-            .filter(|answer| answer.name.as_str() == topic)
-            .flat_map(|answer| &answer.partitions)
-            .find(|answer| answer.partition_index == partition)
-            .ok_or_else(|| lacks("ListOffsets", &subject))?;
+            .with_topics(vec![requested]);
+        let response = self.call(&request)?;
+        let found = (response.topics.iter())
+            .filter(|response| response.name.as_str() == topic)
+            .flat_map(|response| &response.partitions)
+            .find(|response| response.partition_index == partition)
+            .ok_or_else(|| omitted("ListOffsets", &subject))?;
         check("ListOffsets", &subject, found.error_code, None)?;
         Ok(found.offset)
     }
 }
 
-/// The batches of an answer; the last may be cut off, and is left out.
-fn whole_batches(records: &Bytes) -> Result<Vec<FetchedBatch>, String> {
+/// Decodes fetched batches, ignoring a truncated last batch.
+fn decode_batches(records: &Bytes) -> Result<Vec<FetchedBatch>, String> {
     let mut batches = Vec::new();
     let mut rest = records.clone();
     while rest.len() >= HEADER_LEN {

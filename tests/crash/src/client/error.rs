@@ -1,39 +1,38 @@
-//! What a request can end in, besides an answer.
+//! Errors of the test client.
 
 use std::io;
 
 use thiserror::Error;
 
-/// Why a request has no good answer.
+/// Why a request failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// The connection is gone. What was sent and not answered may have happened or not.
+    /// The connection was lost. In-flight requests may or may not have taken effect.
     #[error("the connection to the broker is gone: {0}")]
     Io(#[from] io::Error),
-    /// The broker sent bytes that are no answer to what was asked, or nothing that this client can be asked to send.
+    /// The response is malformed or unexpected, or the request cannot be encoded.
     #[error("{0}")]
     Protocol(String),
-    /// The broker answered with an error.
+    /// The broker returned an error code.
     #[error("{api} of {subject}: error {code} ({name}){message}", name = error_name(*.code))]
     Refused {
-        /// The request.
         api: &'static str,
-        /// What it was about.
+        /// The topic, partition or group that the error refers to.
         subject: String,
         /// Kafka's error code.
         code: i16,
-        /// What else the answer said.
+        /// The response's error message, if any.
         message: String,
     },
 }
 
 impl ClientError {
-    /// Whether the outcome of the request is not known.
-    pub fn is_unknown(&self) -> bool {
+    /// Whether the request may or may not have taken effect.
+    pub fn is_indeterminate(&self) -> bool {
         matches!(self, ClientError::Io(_))
     }
 
-    /// Whether the broker refused in a way after which Kafka's clients ask again.
+    /// Whether the broker returned an error code that Kafka clients retry.
     pub fn is_retriable(&self) -> bool {
         let ClientError::Refused { code, .. } = self else {
             return false;
@@ -42,7 +41,7 @@ impl ClientError {
     }
 }
 
-/// An error unless the code is 0.
+/// Returns an error unless `code` is 0.
 pub(super) fn check(api: &'static str, subject: &str, code: i16, message: Option<&str>) -> Result<(), ClientError> {
     if code == 0 {
         return Ok(());
@@ -55,8 +54,8 @@ pub(super) fn check(api: &'static str, subject: &str, code: i16, message: Option
     })
 }
 
-/// An answer without the part that was asked for.
-pub(super) fn lacks(api: &str, subject: &str) -> ClientError {
+/// The error for a response that omits the requested topic, partition or group.
+pub(super) fn omitted(api: &str, subject: &str) -> ClientError {
     ClientError::Protocol(format!("the answer to {api} does not mention {subject}"))
 }
 

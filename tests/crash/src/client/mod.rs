@@ -1,5 +1,5 @@
-//! A small blocking Kafka client that hides nothing: no retries, no batching, no reconnecting. Who uses it decides what an
-//! error means, and knows of every request whether its outcome is known. [`Brokers`] alone asks again.
+//! A minimal blocking Kafka client without retries, batching or reconnects, so the caller sees every error and can tell
+//! whether a request's outcome is known. Only [`Brokers`] retries.
 
 mod admin;
 mod brokers;
@@ -20,10 +20,10 @@ pub use produce::{Acks, BATCH_CODECS};
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 
-fn text(text: &str) -> StrBytes {
+fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 fn topic_name(name: &str) -> TopicName {
-    TopicName(text(name))
+    TopicName(str_bytes(name))
 }

@@ -1,29 +1,29 @@
-//! Produce: several requests may be under way, their answers come in order.
+//! Produce requests, which may be pipelined.
 
 use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use storage::compression::Codec;
 
-use super::error::{check, lacks};
+use super::error::{check, omitted};
 use super::{ClientError, Connection, topic_name};
 
 const TIMEOUT_MS: i32 = 30_000;
 
-/// The codecs of the load, with how often each comes; most of it stays uncompressed, so that files grow and roll.
+/// The workload's codecs and their weights. Most batches are uncompressed, so that segments fill and roll.
 pub const BATCH_CODECS: [(Codec, u32); 3] = [(Codec::None, 8), (Codec::Lz4, 1), (Codec::Zstd, 1)];
 
-/// When a Produce is answered.
+/// The `acks` setting of a Produce request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acks {
-    /// Once the leader has written it.
+    /// acks=1: acknowledged after the leader has written the batch.
     Leader,
-    /// Once it is as durable as the topic promises.
+    /// acks=all: acknowledged after the batch is as durable as the topic guarantees.
     All,
 }
 
 impl Acks {
-    fn wire(self) -> i16 {
+    fn to_wire(self) -> i16 {
         match self {
             Acks::Leader => 1,
             Acks::All => -1,
@@ -32,7 +32,7 @@ impl Acks {
 }
 
 impl Connection {
-    /// Sends a batch to a partition; [`Connection::receive_produced`] takes the answer.
+    /// Sends a batch. Read the response with [`Connection::receive_produced`].
     pub fn send_produce(&mut self, topic: &str, partition: i32, batch: Bytes, acks: Acks) -> Result<(), ClientError> {
         let partition = PartitionProduceData::default()
             .with_index(partition)
@@ -41,21 +41,21 @@ impl Connection {
             .with_name(topic_name(topic))
             .with_partition_data(vec![partition]);
         let request = ProduceRequest::default()
-            .with_acks(acks.wire())
+            .with_acks(acks.to_wire())
             .with_timeout_ms(TIMEOUT_MS)
             .with_topic_data(vec![topic]);
         self.send(&request)
     }
 
-    /// The answer to the oldest request that has none: the batch's base offset.
+    /// Waits for the response to the oldest in-flight Produce and returns the base offset.
     pub fn receive_produced(&mut self, topic: &str, partition: i32) -> Result<i64, ClientError> {
-        let answer = self.receive::<ProduceRequest>()?;
+        let response = self.receive::<ProduceRequest>()?;
         let subject = format!("{topic}-{partition}");
-        let result = (answer.responses.iter())
+        let result = (response.responses.iter())
             .filter(|result| result.name.as_str() == topic)
             .flat_map(|result| &result.partition_responses)
             .find(|result| result.index == partition)
-            .ok_or_else(|| lacks("Produce", &subject))?;
+            .ok_or_else(|| omitted("Produce", &subject))?;
         check("Produce", &subject, result.error_code, result.error_message.as_deref())?;
         Ok(result.base_offset)
     }

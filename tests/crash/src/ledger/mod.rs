@@ -1,7 +1,7 @@
-//! What the load asked for, and what it was answered: the one truth against which a broker is judged.
+//! The history of the workload's requests and acknowledgements, against which the broker is verified.
 //!
-//! Invariant: an entry is made before its request leaves, and marked as acknowledged after the answer came. So what is not
-//! in the ledger cannot be in the broker, and what is acknowledged must be.
+//! Invariant: an entry is added before its request is sent, and marked acknowledged after the response arrives. So the
+//! broker must have every acknowledged entry, and nothing that is not in the ledger.
 
 mod partition;
 
@@ -15,17 +15,15 @@ use uuid::Uuid;
 
 use crate::client::ProducerIdentity;
 
-pub use partition::{Outcome, PartitionLedger, Seen, Sent};
+pub use partition::{ConsumedRecord, Outcome, PartitionLedger, SentBatch};
 
-/// When something was acknowledged, in terms of the disk. `None` where no power is cut.
-pub type Moment = Option<CutPoint>;
+/// The time of an acknowledgement, as a position in the recorded disk operations. `None` in tests without power cuts.
+pub type DiskTime = Option<CutPoint>;
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionId {
-    /// The topic's name.
     pub topic: Arc<str>,
-    /// Its number.
     pub index: i32,
 }
 
@@ -35,29 +33,27 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// A topic that was asked for.
+/// A topic whose creation was requested.
 #[derive(Debug, Clone)]
 pub struct TopicEntry {
-    /// How many partitions it was to have.
+    /// The requested partition count.
     pub partitions: i32,
-    /// Its id and when it was answered as created, if it was.
-    pub created: Option<(Uuid, Moment)>,
+    /// The topic id and the time of the acknowledgement, if the creation was acknowledged.
+    pub created: Option<(Uuid, DiskTime)>,
 }
 
 /// A group's offsets for the partitions of a topic. It commits 1, 2, 3 … for all of them.
 #[derive(Debug, Clone)]
 pub struct CommitEntry {
-    /// The topic.
     pub topic: Arc<str>,
-    /// How many partitions.
     pub partitions: i32,
     /// The highest offset that was sent.
     pub attempted: i64,
-    /// Those that were answered, ascending.
-    pub acknowledged: Vec<(i64, Moment)>,
+    /// The acknowledged offsets, ascending.
+    pub acknowledged: Vec<(i64, DiskTime)>,
 }
 
-/// Everything that the load did.
+/// All requests of the workload and their outcomes.
 #[derive(Default)]
 pub struct Ledger {
     clock: Option<Box<dyn Fn() -> CutPoint + Send + Sync>>,
@@ -75,24 +71,24 @@ struct State {
     partitions: BTreeMap<PartitionId, PartitionLedger>,
     topics: BTreeMap<Arc<str>, TopicEntry>,
     commits: BTreeMap<String, CommitEntry>,
-    identities: BTreeMap<ProducerIdentity, Moment>,
+    identities: BTreeMap<ProducerIdentity, DiskTime>,
 }
 
-/// The number of acknowledged records, and of those without an answer.
+/// Counts of the ledger's entries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Records of acknowledged batches.
     pub acknowledged: u64,
-    /// Records of batches that have no answer.
+    /// Records of batches that got no response.
     pub unknown: u64,
-    /// Commits that were answered.
+    /// Acknowledged offset commits.
     pub commits: u64,
-    /// Topics that were answered as created.
+    /// Acknowledged topic creations.
     pub topics: u64,
 }
 
 impl Ledger {
-    /// An empty ledger whose moments are cut points.
+    /// Creates a ledger that stamps each acknowledgement with the disk's current cut point.
     pub fn with_clock(clock: impl Fn() -> CutPoint + Send + Sync + 'static) -> Self {
         Ledger {
             clock: Some(Box::new(clock)),
@@ -100,39 +96,39 @@ impl Ledger {
         }
     }
 
-    fn now(&self) -> Moment {
+    fn now(&self) -> DiskTime {
         self.clock.as_ref().map(|clock| clock())
     }
 
-    /// A batch is about to be sent; its number in its partition.
-    pub fn send(&self, partition: &PartitionId, sent: Sent) -> usize {
+    /// Records a batch before it is sent. Returns its index in the partition's ledger.
+    pub fn send(&self, partition: &PartitionId, sent: SentBatch) -> usize {
         let mut state = self.state.lock();
         let ledger = state.partitions.entry(partition.clone()).or_default();
         ledger.sent.push(sent);
         ledger.sent.len() - 1
     }
 
-    /// A batch without an answer is about to be sent again, on another connection.
+    /// Records that an unacknowledged batch is about to be retried on a new connection.
     pub fn resend(&self, partition: &PartitionId, number: usize, session: u32) {
-        self.with_sent(partition, number, |sent| sent.session = session);
+        self.update_batch(partition, number, |sent| sent.session = session);
     }
 
-    /// A batch was acknowledged.
+    /// Marks a batch as acknowledged.
     pub fn acknowledge(&self, partition: &PartitionId, number: usize, base_offset: i64) {
         let at = self.now();
-        self.with_sent(partition, number, |sent| {
+        self.update_batch(partition, number, |sent| {
             sent.outcome = Outcome::Acknowledged { base_offset, at }
         });
     }
 
-    fn with_sent(&self, partition: &PartitionId, number: usize, change: impl FnOnce(&mut Sent)) {
+    fn update_batch(&self, partition: &PartitionId, number: usize, change: impl FnOnce(&mut SentBatch)) {
         if let Some(ledger) = self.state.lock().partitions.get_mut(partition) {
             change(&mut ledger.sent[number]);
         }
     }
 
-    /// A consumer read these records; they must stay.
-    pub fn see(&self, partition: &PartitionId, mut seen: Vec<Seen>) {
+    /// Records that a consumer has read these records, so they must survive.
+    pub fn record_consumed(&self, partition: &PartitionId, mut seen: Vec<ConsumedRecord>) {
         let at = self.now();
         seen.iter_mut().for_each(|seen| seen.at = at);
         let mut state = self.state.lock();
@@ -140,11 +136,11 @@ impl Ledger {
             .partitions
             .entry(partition.clone())
             .or_default()
-            .seen
+            .consumed
             .append(&mut seen);
     }
 
-    /// A topic is about to be created.
+    /// Records a topic before its creation is requested.
     pub fn create_topic(&self, name: &Arc<str>, partitions: i32) {
         let entry = TopicEntry {
             partitions,
@@ -153,7 +149,7 @@ impl Ledger {
         self.state.lock().topics.insert(name.clone(), entry);
     }
 
-    /// A topic was answered as created.
+    /// Marks a topic's creation as acknowledged.
     pub fn topic_created(&self, name: &Arc<str>, id: Uuid) {
         let at = self.now();
         if let Some(entry) = self.state.lock().topics.get_mut(name) {
@@ -161,7 +157,7 @@ impl Ledger {
         }
     }
 
-    /// A group is about to commit its next offset, which is returned.
+    /// Records and returns the next offset for the group to commit.
     pub fn commit(&self, group: &str, topic: &Arc<str>, partitions: i32) -> i64 {
         let mut state = self.state.lock();
         let entry = state.commits.entry(group.to_owned()).or_insert_with(|| CommitEntry {
@@ -174,7 +170,7 @@ impl Ledger {
         entry.attempted
     }
 
-    /// A commit was answered.
+    /// Marks an offset commit as acknowledged.
     pub fn committed(&self, group: &str, offset: i64) {
         let at = self.now();
         if let Some(entry) = self.state.lock().commits.get_mut(group) {
@@ -182,33 +178,32 @@ impl Ledger {
         }
     }
 
-    /// The broker gave out an identity; false if it had given it out before.
-    pub fn identity(&self, identity: ProducerIdentity) -> bool {
+    /// Records a producer id and epoch allocated by the broker. Returns false if they were allocated before.
+    pub fn record_producer(&self, identity: ProducerIdentity) -> bool {
         let at = self.now();
         self.state.lock().identities.insert(identity, at).is_none()
     }
 
-    /// When an identity was given out.
-    pub fn identity_given(&self, identity: ProducerIdentity) -> Option<Moment> {
+    /// When the broker allocated this producer id and epoch, if it did.
+    pub fn producer_allocated_at(&self, identity: ProducerIdentity) -> Option<DiskTime> {
         self.state.lock().identities.get(&identity).copied()
     }
 
-    /// All topics that were asked for.
+    /// All topics whose creation was requested.
     pub fn topics(&self) -> BTreeMap<Arc<str>, TopicEntry> {
         self.state.lock().topics.clone()
     }
 
-    /// All groups that committed.
+    /// The offset commits, by group.
     pub fn commits(&self) -> BTreeMap<String, CommitEntry> {
         self.state.lock().commits.clone()
     }
 
-    /// What was sent to a partition.
+    /// Returns a copy of one partition's ledger.
     pub fn partition(&self, partition: &PartitionId) -> PartitionLedger {
         self.state.lock().partitions.get(partition).cloned().unwrap_or_default()
     }
 
-    /// How much there is.
     pub fn totals(&self) -> Totals {
         let state = self.state.lock();
         let mut totals = Totals {

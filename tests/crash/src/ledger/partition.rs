@@ -1,60 +1,52 @@
-//! What was sent to one partition, and what consumers read there.
+//! The batches produced to one partition and the records consumed from it.
 
-use super::Moment;
+use super::DiskTime;
 use crate::client::{Acks, ProducerIdentity};
 use crate::payload::WriterId;
 
-/// A batch that was sent.
 #[derive(Debug, Clone)]
-pub struct Sent {
-    /// Who sent it.
+pub struct SentBatch {
     pub writer: WriterId,
-    /// The writer's connection on which it was sent last: one arrives there in the order of sending.
+    /// The writer's connection on which the batch was last sent. Batches of one connection arrive in order.
     pub session: u32,
-    /// The writer's sequence of its first record, in this partition.
-    pub first: u64,
-    /// How many records.
+    /// The writer's per-partition sequence number of the first record.
+    pub first_seq: u64,
+    /// Number of records.
     pub count: u32,
-    /// What was asked for.
     pub acks: Acks,
-    /// Of an idempotent producer: who it was and the batch's base sequence.
+    /// For an idempotent producer: its id and epoch, and the batch's base sequence.
     pub producer: Option<(ProducerIdentity, i32)>,
-    /// What came of it.
     pub outcome: Outcome,
 }
 
-/// What came of a batch.
+/// The outcome of producing a batch.
 #[derive(Debug, Clone, Copy)]
 pub enum Outcome {
-    /// There was no answer: it is there once, or not.
+    /// No response arrived. The batch is in the log at most once.
     Unknown,
-    /// It has its place.
     Acknowledged {
-        /// Offset of its first record.
         base_offset: i64,
-        /// When the answer came.
-        at: Moment,
+        /// When the response arrived.
+        at: DiskTime,
     },
 }
 
 /// A record that a consumer read under load.
 #[derive(Debug, Clone, Copy)]
-pub struct Seen {
-    /// Where.
+pub struct ConsumedRecord {
     pub offset: i64,
-    /// Who wrote it.
     pub writer: WriterId,
-    /// Which of the writer's.
+    /// The writer's sequence number for this record.
     pub sequence: u64,
-    /// When it was read.
-    pub at: Moment,
+    /// When the record was read.
+    pub at: DiskTime,
 }
 
 /// One partition of the ledger.
 #[derive(Debug, Clone, Default)]
 pub struct PartitionLedger {
-    /// In the order of sending, for each writer.
-    pub sent: Vec<Sent>,
-    /// In no order.
-    pub seen: Vec<Seen>,
+    /// Each writer's batches are in the order sent.
+    pub sent: Vec<SentBatch>,
+    /// Unordered.
+    pub consumed: Vec<ConsumedRecord>,
 }

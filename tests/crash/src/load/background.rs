@@ -1,4 +1,4 @@
-//! What goes on beside the writers: groups commit, topics are created, a consumer reads.
+//! The workload's other clients: offset committers, a topic creator and a consumer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use rand::{RngExt, SeedableRng};
 use storage::compression::Codec;
 
 use super::{Run, now_ms};
-use crate::check::commit_text;
+use crate::check::commit_metadata;
 use crate::client::{Acks, Committed, Connection, NewTopic};
-use crate::ledger::{Outcome, PartitionId, Seen, Sent};
+use crate::ledger::{ConsumedRecord, Outcome, PartitionId, SentBatch};
 use crate::payload::{self, WriterId};
 
-/// Topics that a creator creates at most, over all its runs.
+/// Maximum number of topics created over all runs.
 const MAX_TOPICS: u32 = 150;
 /// How long a fetch waits for data.
 const MAX_WAIT_MS: i32 = 50;
@@ -39,7 +39,7 @@ impl Committer {
 
     pub(super) fn run(&mut self, run: &Run) {
         if let Some(mut broker) = run.connect(&self.group)
-            && run.ok(&self.group, broker.find_coordinator(&self.group)).is_some()
+            && run.check(&self.group, broker.find_coordinator(&self.group)).is_some()
         {
             while self.commit(run, &mut broker).is_some() {}
         }
@@ -51,27 +51,28 @@ impl Committer {
             .commit(&self.group, &self.topic, self.partitions.len() as i32);
         let committed = Committed {
             offset,
-            metadata: commit_text(offset),
+            metadata: commit_metadata(offset),
         };
-        let answer = broker.commit(&self.group, &self.topic, &self.partitions, &committed);
-        run.ok(&self.group, answer)?;
+        let response = broker.commit(&self.group, &self.topic, &self.partitions, &committed);
+        run.check(&self.group, response)?;
         run.ledger.committed(&self.group, offset);
         std::thread::sleep(Duration::from_millis(self.random.random_range(0..20)));
         Some(())
     }
 }
 
-/// Creates topics, and writes to each partition at once: a topic that was answered as created must be writable.
+/// Creates topics and immediately produces to each partition: a topic must be writable once its creation is
+/// acknowledged.
 #[derive(Debug)]
-pub(super) struct Creator {
+pub(super) struct TopicCreator {
     writer: WriterId,
     created: u32,
     random: StdRng,
 }
 
-impl Creator {
+impl TopicCreator {
     pub(super) fn new(writer: WriterId, seed: u64) -> Self {
-        Creator {
+        TopicCreator {
             writer,
             created: 0,
             random: StdRng::seed_from_u64(seed),
@@ -88,7 +89,7 @@ impl Creator {
     }
 
     fn create(&mut self, run: &Run, broker: &mut Connection) -> Option<()> {
-        const WHO: &str = "the creator of topics";
+        const NAME: &str = "the creator of topics";
         self.created += 1;
         let name: Arc<str> = format!("created-{}", self.created).into();
         let partitions = self.random.random_range(1..=3);
@@ -98,17 +99,17 @@ impl Creator {
             partitions,
             configs: &[("segment.ms", "60000")],
         };
-        let id = run.ok(WHO, broker.create_topic(&topic))?;
+        let id = run.check(NAME, broker.create_topic(&topic))?;
         run.ledger.topic_created(&name, id);
         for index in 0..partitions {
             let partition = PartitionId {
                 topic: name.clone(),
                 index,
             };
-            let sent = Sent {
+            let sent = SentBatch {
                 writer: self.writer,
                 session: 0,
-                first: 0,
+                first_seq: 0,
                 count: 1,
                 acks: Acks::All,
                 producer: None,
@@ -116,14 +117,14 @@ impl Creator {
             };
             let number = run.ledger.send(&partition, sent);
             let batch = payload::batch(self.writer, 0, 1, None, Codec::None, now_ms());
-            let offset = run.ok(WHO, broker.produce(&name, index, batch, Acks::All))?;
+            let offset = run.check(NAME, broker.produce(&name, index, batch, Acks::All))?;
             run.ledger.acknowledge(&partition, number, offset);
         }
         Some(())
     }
 }
 
-/// Reads partitions as they grow: what it read must stay.
+/// Tails the partitions. Every record that it reads must survive.
 #[derive(Debug)]
 pub(super) struct Reader {
     partitions: Vec<(PartitionId, i64)>,
@@ -145,11 +146,11 @@ impl Reader {
     }
 
     fn read(&mut self, run: &Run, broker: &mut Connection) -> Option<()> {
-        const WHO: &str = "the reader";
-        let place = self.random.random_range(0..self.partitions.len());
-        let (partition, next) = &mut self.partitions[place];
-        let answer = broker.fetch(&partition.topic, partition.index, *next, MAX_WAIT_MS);
-        let fetched = run.ok(WHO, answer)?;
+        const NAME: &str = "the reader";
+        let index = self.random.random_range(0..self.partitions.len());
+        let (partition, next) = &mut self.partitions[index];
+        let response = broker.fetch(&partition.topic, partition.index, *next, MAX_WAIT_MS);
+        let fetched = run.check(NAME, response)?;
         let mut seen = Vec::new();
         for record in fetched
             .batches
@@ -158,8 +159,8 @@ impl Reader {
             .filter(|record| record.offset >= *next)
         {
             if record.offset >= fetched.high_watermark {
-                run.find(
-                    WHO,
+                run.report_error(
+                    NAME,
                     &format!(
                         "{partition}: {} is above the high watermark {}",
                         record.offset, fetched.high_watermark
@@ -167,17 +168,17 @@ impl Reader {
                 );
             }
             match payload::identify(record) {
-                Ok((writer, sequence)) => seen.push(Seen {
+                Ok((writer, sequence)) => seen.push(ConsumedRecord {
                     offset: record.offset,
                     writer,
                     sequence,
                     at: None,
                 }),
-                Err(problem) => run.find(WHO, &format!("{partition}: {problem}")),
+                Err(problem) => run.report_error(NAME, &format!("{partition}: {problem}")),
             }
         }
         *next = seen.last().map_or(*next, |seen| seen.offset + 1);
-        run.ledger.see(partition, seen);
+        run.ledger.record_consumed(partition, seen);
         Some(())
     }
 }

@@ -1,8 +1,8 @@
-//! Topics that come and go: one is deleted and made again under its name, gets more partitions in between, and is written
-//! to at once; another one expires as fast as it is written.
+//! Topic churn. One topic is repeatedly deleted, recreated under the same name, given more partitions and written to
+//! immediately. A second topic has such a short retention that records expire as fast as they are written.
 //!
-//! It judges by itself: what of a topic that was deleted must be gone, what was acknowledged to its successor must be there,
-//! and what expiry leaves is a suffix without gaps.
+//! This client does its own verification: a deleted topic's records must be gone, records acknowledged by the recreated
+//! topic must be present, and retention must leave a suffix without gaps.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -13,81 +13,81 @@ use super::{Run, now_ms};
 use crate::client::{Acks, ClientError, Connection, EARLIEST, LATEST, NewTopic};
 use crate::payload::{self, WriterId};
 
-/// Topics of these names are not in the ledger.
+/// Topics with this prefix are not in the ledger.
 pub(crate) const PREFIX: &str = "churned-";
-const AGAIN: &str = "churned-again";
-const SHORT: &str = "churned-short";
-/// Each life of the first topic has a writer of its own from here on; so has each of its partitions.
+const RECREATED: &str = "churned-again";
+const EXPIRING: &str = "churned-short";
+/// Each partition of each incarnation of the recreated topic has its own writer id, counted from here.
 const FIRST_WRITER: WriterId = 100_000;
 const MAX_PARTITIONS: i32 = 4;
-/// The second topic's.
-const SHORT_WRITER: WriterId = 99_999;
-const WHO: &str = "the churner of topics";
+const EXPIRING_WRITER: WriterId = 99_999;
+const NAME: &str = "the churner of topics";
 
-/// How far the first topic is.
+/// The client's view of the recreated topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    Gone,
-    /// Asked for, without an answer.
+    Absent,
+    /// CreateTopics was sent but not acknowledged.
     Creating,
-    There,
-    /// To be gone, without an answer.
+    Present,
+    /// DeleteTopics was sent but not acknowledged.
     Deleting,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Churn {
     phase: Phase,
-    life: u32,
-    /// Of each partition: records that are known to be there, and sent.
+    incarnation: u32,
+    /// Per partition: the number of records known to be stored, and the number sent.
     partitions: Vec<(u64, u64)>,
-    may_grow_to: i32,
-    short: Option<(i64, u64)>,
+    requested_partitions: i32,
+    expiring: Option<(i64, u64)>,
     random: StdRng,
 }
 
 impl Churn {
     pub(super) fn new(seed: u64) -> Self {
         Churn {
-            phase: Phase::Gone,
-            life: 0,
+            phase: Phase::Absent,
+            incarnation: 0,
             partitions: Vec::new(),
-            may_grow_to: 0,
-            short: None,
+            requested_partitions: 0,
+            expiring: None,
             random: StdRng::seed_from_u64(seed),
         }
     }
 
     pub(super) fn run(&mut self, run: &Run) {
-        let Some(mut broker) = run.connect(WHO) else { return };
+        let Some(mut broker) = run.connect(NAME) else {
+            return;
+        };
         let checked = self.check(&mut broker);
-        match run.ok(WHO, checked) {
-            Some(problems) => problems.iter().for_each(|problem| run.find(WHO, problem)),
+        match run.check(NAME, checked) {
+            Some(problems) => problems.iter().for_each(|problem| run.report_error(NAME, problem)),
             None => return,
         }
-        while let Some(()) = run.ok(WHO, self.turn(&mut broker)) {
+        while let Some(()) = run.check(NAME, self.step(&mut broker)) {
             std::thread::sleep(Duration::from_millis(self.random.random_range(0..20)));
         }
     }
 
-    fn turn(&mut self, broker: &mut Connection) -> Result<(), ClientError> {
-        self.write_short(broker)?;
-        if self.phase != Phase::There {
+    fn step(&mut self, broker: &mut Connection) -> Result<(), ClientError> {
+        self.write_expiring(broker)?;
+        if self.phase != Phase::Present {
             return self.create(broker);
         }
         match self.random.random_range(0..10) {
             0 => {
                 self.phase = Phase::Deleting;
-                broker.delete_topic(AGAIN)?;
-                self.phase = Phase::Gone;
+                broker.delete_topic(RECREATED)?;
+                self.phase = Phase::Absent;
                 self.create(broker)
             }
-            1 if self.may_grow_to < MAX_PARTITIONS => {
-                self.may_grow_to += 1;
-                broker.create_partitions(AGAIN, self.may_grow_to)?;
-                self.partitions.resize(self.may_grow_to as usize, (0, 0));
-                self.write(broker, self.may_grow_to - 1)
+            1 if self.requested_partitions < MAX_PARTITIONS => {
+                self.requested_partitions += 1;
+                broker.create_partitions(RECREATED, self.requested_partitions)?;
+                self.partitions.resize(self.requested_partitions as usize, (0, 0));
+                self.write(broker, self.requested_partitions - 1)
             }
             _ => {
                 let index = self.random.random_range(0..self.partitions.len()) as i32;
@@ -98,20 +98,20 @@ impl Churn {
 
     fn create(&mut self, broker: &mut Connection) -> Result<(), ClientError> {
         self.phase = Phase::Creating;
-        self.life += 1;
-        self.may_grow_to = 1;
+        self.incarnation += 1;
+        self.requested_partitions = 1;
         self.partitions = vec![(0, 0)];
         broker.create_topic(&NewTopic {
-            name: AGAIN,
+            name: RECREATED,
             partitions: 1,
             configs: &[("segment.ms", "100")],
         })?;
-        self.phase = Phase::There;
+        self.phase = Phase::Present;
         self.write(broker, 0)
     }
 
     fn writer(&self, index: i32) -> WriterId {
-        FIRST_WRITER + self.life * MAX_PARTITIONS as u32 + index as u32
+        FIRST_WRITER + self.incarnation * MAX_PARTITIONS as u32 + index as u32
     }
 
     fn write(&mut self, broker: &mut Connection, index: i32) -> Result<(), ClientError> {
@@ -121,52 +121,52 @@ impl Churn {
         let first = *sent;
         *sent += u64::from(count);
         let batch = payload::batch(writer, first, count, None, Codec::None, now_ms());
-        broker.produce(AGAIN, index, batch, Acks::All)?;
-        // What had no answer before may be missing: its sequences are not used again.
+        broker.produce(RECREATED, index, batch, Acks::All)?;
+        // Earlier unacknowledged records may be missing. Their sequence numbers are not reused.
         *acknowledged += u64::from(count);
         Ok(())
     }
 
-    fn write_short(&mut self, broker: &mut Connection) -> Result<(), ClientError> {
-        let (_, sequence) = match self.short {
+    fn write_expiring(&mut self, broker: &mut Connection) -> Result<(), ClientError> {
+        let (_, sequence) = match self.expiring {
             Some(known) => known,
             None => {
                 broker.create_topic(&NewTopic {
-                    name: SHORT,
+                    name: EXPIRING,
                     partitions: 1,
                     configs: &[("retention.ms", "300"), ("segment.ms", "100")],
                 })?;
-                *self.short.insert((0, 0))
+                *self.expiring.insert((0, 0))
             }
         };
-        // What is not answered may be there: its sequences are not used again.
-        self.short = self.short.map(|(end, _)| (end, sequence + 1));
-        let batch = payload::batch(SHORT_WRITER, sequence, 1, None, Codec::None, now_ms());
-        let offset = broker.produce(SHORT, 0, batch, Acks::All)?;
-        self.short = Some((offset + 1, sequence + 1));
+        // An unacknowledged record may have been stored, so its sequence number is not reused.
+        self.expiring = self.expiring.map(|(end, _)| (end, sequence + 1));
+        let batch = payload::batch(EXPIRING_WRITER, sequence, 1, None, Codec::None, now_ms());
+        let offset = broker.produce(EXPIRING, 0, batch, Acks::All)?;
+        self.expiring = Some((offset + 1, sequence + 1));
         Ok(())
     }
 
-    /// After a start: whether everything is as it was left.
+    /// Verifies both topics after a restart and returns the problems found.
     fn check(&mut self, broker: &mut Connection) -> Result<Vec<String>, ClientError> {
         let mut problems = Vec::new();
-        self.check_short(broker, &mut problems)?;
+        self.check_expiring(broker, &mut problems)?;
         let described = broker.describe_topics(None)?;
-        let found = described.iter().find(|topic| topic.name == AGAIN);
+        let found = described.iter().find(|topic| topic.name == RECREATED);
         match (found, self.phase) {
-            (None, Phase::There) => problems.push(format!("{AGAIN} is gone")),
-            (Some(_), Phase::Gone) => problems.push(format!("{AGAIN} is there, it was deleted")),
-            (None, _) => self.phase = Phase::Gone,
+            (None, Phase::Present) => problems.push(format!("{RECREATED} is gone")),
+            (Some(_), Phase::Absent) => problems.push(format!("{RECREATED} is there, it was deleted")),
+            (None, _) => self.phase = Phase::Absent,
             (Some(topic), _) => {
                 let count = topic.partitions.len();
-                if count < self.partitions.len() || count > self.may_grow_to as usize {
-                    let (least, most) = (self.partitions.len(), self.may_grow_to);
-                    problems.push(format!("{AGAIN} has {count} partitions, of {least} to {most}"));
+                if count < self.partitions.len() || count > self.requested_partitions as usize {
+                    let (min, max) = (self.partitions.len(), self.requested_partitions);
+                    problems.push(format!("{RECREATED} has {count} partitions, of {min} to {max}"));
                     return Ok(problems);
                 }
                 self.partitions.resize(count, (0, 0));
-                self.may_grow_to = count as i32;
-                self.phase = Phase::There;
+                self.requested_partitions = count as i32;
+                self.phase = Phase::Present;
                 for index in 0..count as i32 {
                     self.check_partition(broker, index, &mut problems)?;
                 }
@@ -175,35 +175,35 @@ impl Churn {
         Ok(problems)
     }
 
-    /// Its records are those of this life, each acknowledged one once.
+    /// Checks that all records belong to the current incarnation, and that each acknowledged record appears once.
     fn check_partition(
         &mut self,
         broker: &mut Connection,
         index: i32,
         problems: &mut Vec<String>,
     ) -> Result<(), ClientError> {
-        let end = broker.list_offset(AGAIN, index, LATEST)?;
+        let end = broker.list_offset(RECREATED, index, LATEST)?;
         let (acknowledged, sent) = self.partitions[index as usize];
         if end < acknowledged as i64 {
             problems.push(format!(
-                "{AGAIN}-{index} ends at {end}, {acknowledged} were acknowledged"
+                "{RECREATED}-{index} ends at {end}, {acknowledged} were acknowledged"
             ));
             return Ok(());
         }
         let mut known = Vec::new();
-        read(broker, AGAIN, index, 0..end, problems, |writer, sequence| {
+        read(broker, RECREATED, index, 0..end, problems, |writer, sequence| {
             known.push((writer, sequence))
         })?;
         let writer = self.writer(index);
         if let Some(foreign) = known.iter().find(|(other, _)| *other != writer) {
             problems.push(format!(
-                "{AGAIN}-{index} has record {foreign:?}, of another topic than {writer}'s"
+                "{RECREATED}-{index} has record {foreign:?}, of another topic than {writer}'s"
             ));
         }
-        // A batch without an answer is there or not; what came after it is.
+        // An unacknowledged batch may be missing, so sequence numbers may have gaps.
         if !known.is_sorted_by(|before, after| before.1 < after.1) || known.len() as u64 > sent {
             problems.push(format!(
-                "{AGAIN}-{index} has {} records of {sent}, not in order",
+                "{RECREATED}-{index} has {} records of {sent}, not in order",
                 known.len()
             ));
         }
@@ -211,49 +211,49 @@ impl Churn {
         Ok(())
     }
 
-    /// What is left is without gaps, up to what was acknowledged.
-    fn check_short(&mut self, broker: &mut Connection, problems: &mut Vec<String>) -> Result<(), ClientError> {
-        if self.short.is_none() {
-            // Perhaps it was made, and nobody was told.
-            if broker.describe_topics(Some(&[SHORT]))?.is_empty() {
+    /// Checks that the retained records have no gaps and reach the last acknowledged offset.
+    fn check_expiring(&mut self, broker: &mut Connection, problems: &mut Vec<String>) -> Result<(), ClientError> {
+        if self.expiring.is_none() {
+            // The topic may have been created without an acknowledgement.
+            if broker.describe_topics(Some(&[EXPIRING]))?.is_empty() {
                 return Ok(());
             }
-            self.short = Some((0, 0));
+            self.expiring = Some((0, 0));
         }
-        let Some((acknowledged, _)) = self.short else {
+        let Some((acknowledged, _)) = self.expiring else {
             return Ok(());
         };
-        let earliest = broker.list_offset(SHORT, 0, EARLIEST)?;
-        let latest = broker.list_offset(SHORT, 0, LATEST)?;
+        let earliest = broker.list_offset(EXPIRING, 0, EARLIEST)?;
+        let latest = broker.list_offset(EXPIRING, 0, LATEST)?;
         if latest < acknowledged {
-            problems.push(format!("{SHORT} ends at {latest}, {acknowledged} were acknowledged"));
+            problems.push(format!("{EXPIRING} ends at {latest}, {acknowledged} were acknowledged"));
         }
         let mut last = None;
         let mut in_order = true;
-        let result = read(broker, SHORT, 0, earliest..latest, problems, |writer, sequence| {
-            in_order &= writer == SHORT_WRITER && last.is_none_or(|last| last < sequence);
+        let result = read(broker, EXPIRING, 0, earliest..latest, problems, |writer, sequence| {
+            in_order &= writer == EXPIRING_WRITER && last.is_none_or(|last| last < sequence);
             last = Some(sequence);
         });
         match result {
-            // It has gone on expiring meanwhile.
+            // OFFSET_OUT_OF_RANGE: more records expired during the read.
             Err(ClientError::Refused { code: 1, .. }) => {}
             other => other?,
         }
         if !in_order {
-            problems.push(format!("{SHORT} has records that are not in order"));
+            problems.push(format!("{EXPIRING} has records that are not in order"));
         }
         Ok(())
     }
 }
 
-/// Reads these offsets, which must be there without a gap.
+/// Reads `offsets` and reports any gap.
 fn read(
     broker: &mut Connection,
     topic: &str,
     index: i32,
     offsets: std::ops::Range<i64>,
     problems: &mut Vec<String>,
-    mut see: impl FnMut(WriterId, u64),
+    mut on_record: impl FnMut(WriterId, u64),
 ) -> Result<(), ClientError> {
     let mut next = offsets.start;
     while next < offsets.end {
@@ -267,7 +267,7 @@ fn read(
             }
             next += 1;
             match payload::identify(record) {
-                Ok((writer, sequence)) => see(writer, sequence),
+                Ok((writer, sequence)) => on_record(writer, sequence),
                 Err(problem) => problems.push(format!("{topic}-{index}: {problem}")),
             }
         }

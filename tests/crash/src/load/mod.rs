@@ -1,8 +1,9 @@
-//! Load: writers, committers, a creator of topics and a reader, each on a thread, until the broker is gone.
+//! The workload: producers, offset committers, a topic creator and a consumer, each on its own thread until the broker
+//! exits.
 //!
-//! Whatever an answer says is an acknowledgement or a failure: a broker that said that it is ready has no reason to refuse
-//! anything, and none to close a connection before it is killed. In a cluster, where leaders change and brokers come and go, a
-//! client that is refused for now goes to another broker.
+//! On a single broker every error fails the test: a ready broker has no reason to reject a request, or to close a
+//! connection before it is killed. In a cluster, where leaders change and brokers restart, a client tries another
+//! broker after a retriable error.
 
 mod background;
 pub(crate) mod churn;
@@ -22,11 +23,11 @@ use rand::{RngExt, SeedableRng};
 use crate::client::{Acks, ClientError, Connection, NewTopic};
 use crate::cluster::Addresses;
 use crate::ledger::{Ledger, PartitionId};
-use background::{Committer, Creator, Reader};
+use background::{Committer, Reader, TopicCreator};
 use churn::Churn;
 use writer::Writer;
 
-/// Topics that are there from the start. Segments are as small as Kafka allows, and roll by time too.
+/// The initial topics. Some have the smallest segments that Kafka allows, others roll by time.
 const TOPICS: [NewTopic<'static>; 4] = [
     NewTopic {
         name: "plain",
@@ -53,9 +54,9 @@ const TOPICS: [NewTopic<'static>; 4] = [
         ],
     },
 ];
-/// Of them, the one for which groups commit.
+/// Index in `TOPICS` of the topic for which groups commit offsets.
 const COMMITTED_TOPIC: usize = 1;
-/// Idempotent or not, and acks.
+/// Per writer: whether it is idempotent, and its acks.
 const WRITERS: [(bool, Acks); 6] = [
     (true, Acks::All),
     (true, Acks::All),
@@ -65,29 +66,28 @@ const WRITERS: [(bool, Acks); 6] = [
     (false, Acks::Leader),
 ];
 const GROUPS: usize = 3;
-/// What is told of the problems that a run meets.
-const MAX_FINDINGS: usize = 50;
+/// Maximum number of errors that a run reports.
+const MAX_ERRORS: usize = 50;
 
-/// Before a client goes to another broker; the creator of topics makes one at each.
-const RETRY: Duration = Duration::from_millis(10);
-const CREATOR_RETRY: Duration = Duration::from_millis(400);
+/// Delay before a client tries another broker. The topic creator waits longer, because each attempt creates a topic.
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
+const CREATOR_BACKOFF: Duration = Duration::from_millis(400);
 
-/// Who serves a run.
+/// The broker or cluster that the clients connect to.
 #[derive(Debug)]
 enum Target {
     Broker(SocketAddr),
     Cluster(Addresses),
 }
 
-/// What the threads of a run share.
+/// State shared by the client threads during one run of the workload.
 #[derive(Debug)]
 pub struct Run {
     target: Target,
-    /// What was sent and answered.
     pub ledger: Arc<Ledger>,
-    /// Set before the broker is killed: from then on connections may break.
-    over: AtomicBool,
-    findings: Mutex<Vec<String>>,
+    /// Set before the broker is killed. Connection errors are expected from then on.
+    stopping: AtomicBool,
+    errors: Mutex<Vec<String>>,
 }
 
 impl Run {
@@ -95,45 +95,46 @@ impl Run {
         matches!(self.target, Target::Cluster(_))
     }
 
-    /// Runs a client; in a cluster again and again.
-    fn keep_up(&self, pause: Duration, mut client: impl FnMut(&Run)) {
+    /// Runs a client. In a cluster, restarts it until the run ends.
+    fn run_client(&self, pause: Duration, mut client: impl FnMut(&Run)) {
         client(self);
-        while self.is_in_cluster() && !self.is_over() {
+        while self.is_in_cluster() && !self.is_stopping() {
             std::thread::sleep(pause);
             client(self);
         }
     }
 
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::Acquire)
+    fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Acquire)
     }
 
-    fn find(&self, who: &str, problem: &str) {
-        let mut findings = self.findings.lock();
-        if findings.len() < MAX_FINDINGS {
-            findings.push(format!("{who}: {problem}"));
+    fn report_error(&self, who: &str, problem: &str) {
+        let mut errors = self.errors.lock();
+        if errors.len() < MAX_ERRORS {
+            errors.push(format!("{who}: {problem}"));
         }
     }
 
-    /// Connects; nothing if the broker was killed before.
+    /// Returns `None` if the broker has already been killed.
     fn connect(&self, who: &str) -> Option<Connection> {
         let address = match &self.target {
             Target::Broker(address) => *address,
             Target::Cluster(addresses) => *addresses.lock().values().choose(&mut rand::rng())?,
         };
-        self.ok(who, Connection::open(address))
+        self.check(who, Connection::open(address))
     }
 
-    /// The answer; nothing if there is none because the broker was killed, or if it is a finding.
-    fn ok<T>(&self, who: &str, result: Result<T, ClientError>) -> Option<T> {
+    /// Returns the response, or `None` if the client should disconnect. Reports unexpected errors.
+    fn check<T>(&self, who: &str, result: Result<T, ClientError>) -> Option<T> {
         match result {
-            Ok(_) if self.is_in_cluster() && self.is_over() => None,
-            Ok(answer) => Some(answer),
-            Err(problem) if self.is_in_cluster() && comes_of_absence(&problem) => None,
+            Ok(_) if self.is_in_cluster() && self.is_stopping() => None,
+            Ok(response) => Some(response),
+            Err(problem) if self.is_in_cluster() && is_failover_error(&problem) => None,
             Err(problem) => {
-                // The kernel may tell of the end before the killer's thread goes on; it set the flag before.
-                if !(self.is_over() && problem.is_unknown()) {
-                    self.find(who, &problem.to_string());
+                // The flag is set before the kill, so it is visible even if the connection breaks before the killing
+                // thread continues.
+                if !(self.is_stopping() && problem.is_indeterminate()) {
+                    self.report_error(who, &problem.to_string());
                 }
                 None
             }
@@ -141,20 +142,20 @@ impl Run {
     }
 }
 
-/// The clients of a campaign. They outlive the broker: writers remember what was not answered.
+/// The workload's clients. They outlive a broker process, so writers can retry unacknowledged batches.
 #[derive(Debug)]
 pub struct Load {
     ledger: Arc<Ledger>,
     writers: Vec<Writer>,
     committers: Vec<Committer>,
-    creator: Option<Creator>,
+    creator: Option<TopicCreator>,
     reader: Reader,
-    /// Knows no moments: only for brokers that are killed.
+    /// Does not record cut points, so it works in kill tests but not in power-cut tests.
     churn: Option<Churn>,
 }
 
 impl Load {
-    /// Clients that have done nothing yet; `seed` decides what they will do.
+    /// Creates the clients. `seed` determines their random choices.
     pub fn new(seed: u64, ledger: Arc<Ledger>) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let partitions = partitions();
@@ -176,14 +177,14 @@ impl Load {
             ledger,
             writers,
             committers,
-            creator: Some(Creator::new(WRITERS.len() as u32 + 1, random.random())),
+            creator: Some(TopicCreator::new(WRITERS.len() as u32 + 1, random.random())),
             reader: Reader::new(partitions, random.random()),
             churn: None,
         }
     }
 
-    /// Clients for a cluster: each partition has a writer of its own, which stays with its leader. All wait for acks=all, since
-    /// the next leader may lack anything else.
+    /// Creates clients for a cluster: one writer per partition, which stays connected to the leader. All use acks=all,
+    /// because other writes may be lost in a failover.
     pub fn for_cluster(seed: u64, ledger: Arc<Ledger>) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let writers = (partitions().into_iter().zip(1..))
@@ -195,20 +196,20 @@ impl Load {
         }
     }
 
-    /// Without topics that are made meanwhile.
+    /// Disables topic creation during the run.
     pub fn without_creator(mut self) -> Self {
         self.creator = None;
         self
     }
 
-    /// With topics that come and go. What of them must be there is known after a kill, not after a cut of the power at a
-    /// moment before.
+    /// Adds a client that creates and deletes topics. Its expected state is known after a kill, but not for a power cut
+    /// at an earlier point.
     pub fn with_churn(mut self, seed: u64) -> Self {
         self.churn = Some(Churn::new(seed));
         self
     }
 
-    /// Creates the topics to which everything is written.
+    /// Creates the initial topics.
     pub fn create_topics(&self, address: SocketAddr) -> Result<(), ClientError> {
         let mut broker = Connection::open(address)?;
         for topic in &TOPICS {
@@ -220,56 +221,55 @@ impl Load {
         Ok(())
     }
 
-    /// Runs all clients for a while; then `end` ends the broker, and they end too. Returns what they met that no end of a
-    /// broker explains.
-    pub fn run(&mut self, address: SocketAddr, lasting: Duration, end: impl FnOnce()) -> Vec<String> {
-        self.run_at(Target::Broker(address), || std::thread::sleep(lasting), end)
+    /// Runs all clients for `duration`, then calls `end` to stop the broker. Returns the clients' unexpected errors.
+    pub fn run(&mut self, address: SocketAddr, duration: Duration, end: impl FnOnce()) -> Vec<String> {
+        self.run_against(Target::Broker(address), || std::thread::sleep(duration), end)
     }
 
-    /// The same, for as long as `meanwhile` takes.
-    pub fn run_during(&mut self, address: SocketAddr, meanwhile: impl FnOnce(), end: impl FnOnce()) -> Vec<String> {
-        self.run_at(Target::Broker(address), meanwhile, end)
+    /// Like [`Load::run`], but runs until `scenario` returns.
+    pub fn run_during(&mut self, address: SocketAddr, scenario: impl FnOnce(), end: impl FnOnce()) -> Vec<String> {
+        self.run_against(Target::Broker(address), scenario, end)
     }
 
-    /// Runs all clients while something is done to a cluster. Returns what they met that no change of leaders explains.
-    pub fn run_in_cluster(&mut self, addresses: Addresses, meanwhile: impl FnOnce()) -> Vec<String> {
-        self.run_at(Target::Cluster(addresses), meanwhile, || ())
+    /// Runs all clients against a cluster until `scenario` returns. Returns the errors that failovers do not explain.
+    pub fn run_in_cluster(&mut self, addresses: Addresses, scenario: impl FnOnce()) -> Vec<String> {
+        self.run_against(Target::Cluster(addresses), scenario, || ())
     }
 
-    fn run_at(&mut self, target: Target, meanwhile: impl FnOnce(), end: impl FnOnce()) -> Vec<String> {
+    fn run_against(&mut self, target: Target, scenario: impl FnOnce(), end: impl FnOnce()) -> Vec<String> {
         let run = Run {
             target,
             ledger: self.ledger.clone(),
-            over: AtomicBool::new(false),
-            findings: Mutex::default(),
+            stopping: AtomicBool::new(false),
+            errors: Mutex::default(),
         };
         std::thread::scope(|scope| {
             let run = &run;
             for writer in &mut self.writers {
-                scope.spawn(move || run.keep_up(RETRY, |run| writer.run(run)));
+                scope.spawn(move || run.run_client(RETRY_BACKOFF, |run| writer.run(run)));
             }
             for committer in &mut self.committers {
-                scope.spawn(move || run.keep_up(RETRY, |run| committer.run(run)));
+                scope.spawn(move || run.run_client(RETRY_BACKOFF, |run| committer.run(run)));
             }
             if let Some(creator) = &mut self.creator {
-                scope.spawn(move || run.keep_up(CREATOR_RETRY, |run| creator.run(run)));
+                scope.spawn(move || run.run_client(CREATOR_BACKOFF, |run| creator.run(run)));
             }
-            scope.spawn(|| run.keep_up(RETRY, |run| self.reader.run(run)));
+            scope.spawn(|| run.run_client(RETRY_BACKOFF, |run| self.reader.run(run)));
             if let Some(churn) = &mut self.churn {
                 scope.spawn(move || churn.run(run));
             }
-            // The clients have to end after a panic, too.
-            let done = catch_unwind(AssertUnwindSafe(meanwhile));
-            run.over.store(true, Ordering::Release);
+            // Stop the clients even if the scenario panics.
+            let done = catch_unwind(AssertUnwindSafe(scenario));
+            run.stopping.store(true, Ordering::Release);
             end();
             done.unwrap_or_else(|panic| resume_unwind(panic));
         });
-        run.findings.into_inner()
+        run.errors.into_inner()
     }
 }
 
-/// Whether a broker that is away, or a lead that has moved, explains it.
-fn comes_of_absence(problem: &ClientError) -> bool {
+/// Whether an offline broker or a leader change explains the error.
+fn is_failover_error(problem: &ClientError) -> bool {
     const INVALID_REPLICATION_FACTOR: i16 = 38;
     let too_few = matches!(
         problem,
@@ -278,7 +278,7 @@ fn comes_of_absence(problem: &ClientError) -> bool {
             ..
         }
     );
-    too_few || problem.is_unknown() || problem.is_retriable()
+    too_few || problem.is_indeterminate() || problem.is_retriable()
 }
 
 fn partitions() -> Vec<PartitionId> {
@@ -292,7 +292,7 @@ fn partitions() -> Vec<PartitionId> {
         .collect()
 }
 
-/// The timestamp of a record that is written now.
+/// The current Unix time, for record timestamps.
 pub fn now_ms() -> i64 {
     let since = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)

@@ -1,8 +1,8 @@
-//! A producer with several batches in flight, that knows what was answered.
+//! A pipelining producer that records its batches and acknowledgements in the ledger.
 //!
-//! An idempotent one sends what has no answer once more on its next connection, as the same batches of the same producer:
-//! the broker must keep each once. Sometimes it forgets them instead, and goes on under another identity, as a restarted
-//! program does. One that is not idempotent never sends anything twice.
+//! An idempotent writer retries unacknowledged batches unchanged on its next connection, and the broker must
+//! deduplicate them. Sometimes it drops them and gets a new producer id instead, like a restarted application. A
+//! non-idempotent writer never retries.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use storage::compression::Codec;
 
 use super::{Run, now_ms};
 use crate::client::{Acks, BATCH_CODECS, Connection, ProducerIdentity};
-use crate::ledger::{Outcome, PartitionId, Sent};
+use crate::ledger::{Outcome, PartitionId, SentBatch};
 use crate::payload::{self, WriterId};
 
-/// The broker knows the last five batches of a producer.
+/// The broker remembers a producer's last five batches for deduplication.
 const MAX_IN_FLIGHT: usize = 5;
 const MAX_BATCH_RECORDS: u32 = 12;
-/// Milliseconds between two batches, at most.
+/// Maximum delay between two batches.
 const MAX_PAUSE_MS: u64 = 4;
-/// How often it forgets what was not answered.
-const FORGETS: f64 = 0.15;
+/// Probability that an idempotent writer drops its unacknowledged batches after a disconnect.
+const RESET_PROBABILITY: f64 = 0.15;
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -32,25 +32,25 @@ pub(super) struct Writer {
     idempotent: bool,
     acks: Acks,
     identity: Option<ProducerIdentity>,
-    partitions: Vec<Progress>,
+    partitions: Vec<PartitionState>,
     in_flight: VecDeque<InFlight>,
     session: u32,
     random: StdRng,
 }
 
-/// Of one partition: where it is, and what comes next.
+/// The writer's next sequence numbers in one partition.
 #[derive(Debug)]
-struct Progress {
+struct PartitionState {
     partition: PartitionId,
-    record: u64,
+    next_record: u64,
     producer_sequence: i32,
 }
 
 #[derive(Debug)]
 struct InFlight {
-    /// Index into the partitions.
-    place: usize,
-    /// In the ledger.
+    /// Index into `Writer::partitions`.
+    slot: usize,
+    /// The batch's index in the ledger.
     number: usize,
     batch: Bytes,
 }
@@ -58,9 +58,9 @@ struct InFlight {
 impl Writer {
     pub(super) fn new(id: WriterId, idempotent: bool, acks: Acks, partitions: Vec<PartitionId>, seed: u64) -> Self {
         let kind = if idempotent { "idempotent" } else { "plain" };
-        let progress = |partition| Progress {
+        let progress = |partition| PartitionState {
             partition,
-            record: 0,
+            next_record: 0,
             producer_sequence: 0,
         };
         Writer {
@@ -76,18 +76,18 @@ impl Writer {
         }
     }
 
-    /// Until the broker is gone.
+    /// Produces until the connection fails.
     pub(super) fn run(&mut self, run: &Run) {
         if let Some(mut broker) = run.connect(&self.name) {
             self.session += 1;
             let _ = self.write(run, &mut broker);
         }
-        if !self.idempotent || self.random.random_bool(FORGETS) {
-            self.forget();
+        if !self.idempotent || self.random.random_bool(RESET_PROBABILITY) {
+            self.reset();
         }
     }
 
-    fn forget(&mut self) {
+    fn reset(&mut self) {
         self.in_flight.clear();
         self.identity = None;
         self.partitions
@@ -95,24 +95,25 @@ impl Writer {
             .for_each(|progress| progress.producer_sequence = 0);
     }
 
-    /// `None` when the broker is gone, or answered what it must not.
+    /// Returns `None` after a disconnect or an error response.
     fn write(&mut self, run: &Run, broker: &mut Connection) -> Option<()> {
         if self.idempotent && self.identity.is_none() {
-            let identity = run.ok(&self.name, broker.init_producer_id())?;
-            if !run.ledger.identity(identity) {
-                run.find(&self.name, &format!("{identity:?} was given out before"));
+            let identity = run.check(&self.name, broker.init_producer_id())?;
+            if !run.ledger.record_producer(identity) {
+                run.report_error(&self.name, &format!("{identity:?} was given out before"));
             }
             self.identity = Some(identity);
         }
         for waiting in &self.in_flight {
-            let partition = &self.partitions[waiting.place].partition;
+            let partition = &self.partitions[waiting.slot].partition;
             run.ledger.resend(partition, waiting.number, self.session);
             let sent = broker.send_produce(&partition.topic, partition.index, waiting.batch.clone(), self.acks);
-            run.ok(&self.name, sent)?;
+            run.check(&self.name, sent)?;
         }
-        // A node that becomes the leader between two batches rightly refuses the first and takes the second.
-        let most = if run.is_in_cluster() { 1 } else { MAX_IN_FLIGHT };
-        let in_flight = self.random.random_range(1..=most);
+        // No pipelining in a cluster: a node that becomes leader between two batches correctly rejects the first and
+        // accepts the second.
+        let max = if run.is_in_cluster() { 1 } else { MAX_IN_FLIGHT };
+        let in_flight = self.random.random_range(1..=max);
         loop {
             while self.in_flight.len() < in_flight {
                 self.send(run, broker)?;
@@ -124,20 +125,20 @@ impl Writer {
 
     fn send(&mut self, run: &Run, broker: &mut Connection) -> Option<()> {
         let count = self.random.random_range(1..=MAX_BATCH_RECORDS);
-        let codec = self.codec();
-        let place = self.random.random_range(0..self.partitions.len());
-        let progress = &mut self.partitions[place];
+        let codec = self.random_codec();
+        let slot = self.random.random_range(0..self.partitions.len());
+        let progress = &mut self.partitions[slot];
         let producer = self.identity.map(|identity| (identity, progress.producer_sequence));
-        let first = progress.record;
-        progress.record += u64::from(count);
+        let first_seq = progress.next_record;
+        progress.next_record += u64::from(count);
         progress.producer_sequence += count.cast_signed();
-        let batch = payload::batch(self.id, first, count, producer, codec, now_ms());
+        let batch = payload::batch(self.id, first_seq, count, producer, codec, now_ms());
         let number = run.ledger.send(
             &progress.partition,
-            Sent {
+            SentBatch {
                 writer: self.id,
                 session: self.session,
-                first,
+                first_seq,
                 count,
                 acks: self.acks,
                 producer,
@@ -146,28 +147,28 @@ impl Writer {
         );
         let PartitionId { topic, index } = &progress.partition;
         let sent = broker.send_produce(topic, *index, batch.clone(), self.acks);
-        self.in_flight.push_back(InFlight { place, number, batch });
-        run.ok(&self.name, sent)
+        self.in_flight.push_back(InFlight { slot, number, batch });
+        run.check(&self.name, sent)
     }
 
     fn receive(&mut self, run: &Run, broker: &mut Connection) -> Option<()> {
         let oldest = self.in_flight.front()?;
-        let partition = &self.partitions[oldest.place].partition;
-        let answer = broker.receive_produced(&partition.topic, partition.index);
-        let base_offset = run.ok(&self.name, answer)?;
+        let partition = &self.partitions[oldest.slot].partition;
+        let response = broker.receive_produced(&partition.topic, partition.index);
+        let base_offset = run.check(&self.name, response)?;
         run.ledger.acknowledge(partition, oldest.number, base_offset);
         self.in_flight.pop_front();
         Some(())
     }
 
-    fn codec(&mut self) -> Codec {
-        let all: u32 = BATCH_CODECS.iter().map(|(_, often)| often).sum();
+    fn random_codec(&mut self) -> Codec {
+        let all: u32 = BATCH_CODECS.iter().map(|(_, weight)| weight).sum();
         let mut ticket = self.random.random_range(0..all);
-        for (codec, often) in BATCH_CODECS {
-            if ticket < often {
+        for (codec, weight) in BATCH_CODECS {
+            if ticket < weight {
                 return codec;
             }
-            ticket -= often;
+            ticket -= weight;
         }
         Codec::None
     }

@@ -1,5 +1,5 @@
-//! The client of these tests against a broker: `WEIR_CLIENT_TEST_BROKER` names one that runs (Apache Kafka, to see that the
-//! client is right); else the binary is started.
+//! Tests the test client itself. Starts Weir, unless `WEIR_CLIENT_TEST_BROKER` gives the address of a running broker,
+//! such as Apache Kafka to validate the client.
 
 use std::net::SocketAddr;
 use std::thread::sleep;
@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 use crash_tests::client::{Acks, ClientError, Committed, Connection, EARLIEST, LATEST, NewTopic};
 use crash_tests::ledger::Ledger;
 use crash_tests::payload;
-use crash_tests::scene::Scene;
+use crash_tests::scene::Fixture;
 use storage::compression::Codec;
 
 const TIMESTAMP: i64 = 1_790_000_000_000;
 
 #[test]
-fn the_client_speaks_with_a_broker() {
+fn client_produces_fetches_and_commits() {
     if let Ok(address) = std::env::var("WEIR_CLIENT_TEST_BROKER") {
-        return speak(address.parse().unwrap());
+        return exercise_client(address.parse().unwrap());
     }
-    let mut scene = Scene::new(None, &[], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
-    speak(broker.address);
-    broker.stop(&scene.options).unwrap();
+    let mut fixture = Fixture::new(None, &[], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
+    exercise_client(broker.address);
+    broker.stop(&fixture.options).unwrap();
 }
 
-fn speak(address: SocketAddr) {
+fn exercise_client(address: SocketAddr) {
     let mut broker = Connection::open(address).unwrap();
     let name = format!("client-test-{}", std::process::id());
     let configs = [
@@ -42,7 +42,7 @@ fn speak(address: SocketAddr) {
     let topics = broker.describe_topics(Some(&[&name, "no-such-topic"])).unwrap();
     assert_eq!((topics.len(), topics[0].id, topics[0].partitions.len()), (1, id, 2));
 
-    // Several in flight, and once more: the same offsets.
+    // Pipeline three batches, then retry them: the offsets must be the same.
     let identity = retry(|| broker.init_producer_id());
     let batches = [(0, 3, Codec::None), (3, 2, Codec::Lz4), (5, 1, Codec::Zstd)];
     for round in 0..2 {
@@ -50,7 +50,7 @@ fn speak(address: SocketAddr) {
             let batch = payload::batch(1, first, count, Some((identity, first as i32)), codec, TIMESTAMP);
             broker.send_produce(&name, 1, batch, Acks::All).unwrap();
         }
-        assert_eq!(broker.under_way(), 3);
+        assert_eq!(broker.in_flight(), 3);
         let offsets = batches.map(|_| broker.receive_produced(&name, 1).unwrap());
         assert_eq!(offsets, [0, 3, 5], "round {round}");
     }
@@ -86,13 +86,13 @@ fn speak(address: SocketAddr) {
     };
     assert_eq!(broker.committed(&group, &name, &[0, 1]).unwrap(), [none, committed]);
 
-    // An error is an error.
+    // A sequence gap surfaces as OUT_OF_ORDER_SEQUENCE_NUMBER.
     let gap = payload::batch(1, 9, 1, Some((identity, 9)), Codec::None, TIMESTAMP);
     let refused = broker.produce(&name, 1, gap, Acks::All).unwrap_err();
     assert!(matches!(refused, ClientError::Refused { code: 45, .. }), "{refused}");
 }
 
-/// Kafka answers CreateTopics before the topic's leaders know.
+/// Kafka responds to CreateTopics before the partition leaders are ready.
 fn await_leaders(broker: &mut Connection, topic: &str) {
     let started = Instant::now();
     loop {
@@ -110,7 +110,7 @@ fn await_leaders(broker: &mut Connection, topic: &str) {
     }
 }
 
-/// Kafka makes its internal topics when they are first asked for.
+/// Needed because Kafka creates its internal topics on first use.
 fn retry<T>(mut ask: impl FnMut() -> Result<T, ClientError>) -> T {
     let started = Instant::now();
     loop {

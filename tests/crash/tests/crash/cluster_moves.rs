@@ -1,12 +1,11 @@
-//! Replicas that move between brokers, and brokers that are away: files that are throttled and go on after a break, the cleaner that
-//! waits, and a node that is drained.
+//! Reassignments and offline brokers: throttled and resumed segment transfers, delayed compaction, and draining a node.
 
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crash_tests::client::{Acks, Committed};
-use crash_tests::cluster::{Cluster, Setting, create_topic, hurried};
+use crash_tests::cluster::{Cluster, Setting, create_topic, short_intervals};
 use crash_tests::payload;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
@@ -18,25 +17,25 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
 const TOPIC: &str = "moved";
-/// So many records are in a batch: some 350 kB.
-const BATCH: u32 = 1_000;
-/// Enough for an empty replica to get files.
+/// About 350 kB per batch.
+const BATCH_LEN: u32 = 1_000;
+/// Enough data for a new replica to catch up by segment transfer.
 const BATCHES: u64 = 70;
 const TIMESTAMP: i64 = 1_790_000_000_000;
-/// Bytes a second.
-const RATE: u64 = 1 << 20;
+/// Bytes per second.
+const THROTTLE_RATE: u64 = 1 << 20;
 
-fn name(topic: &'static str) -> TopicName {
+fn topic_name(topic: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(topic))
 }
 
 fn reassign(cluster: &Cluster, replicas: &[i32]) {
     let replicas = replicas.iter().copied().map(BrokerId).collect();
     let partition = ReassignablePartition::default().with_replicas(Some(replicas));
-    let topic = ReassignableTopic::default().with_name(name(TOPIC));
+    let topic = ReassignableTopic::default().with_name(topic_name(TOPIC));
     let request =
         AlterPartitionReassignmentsRequest::default().with_topics(vec![topic.with_partitions(vec![partition])]);
-    cluster.await_that("the move is taken", || {
+    cluster.wait_until("the move is taken", || {
         let answer = cluster.connect(1).call(&request).map_err(|it| it.to_string())?;
         let is_taken = answer.error_code == 0 && answer.responses[0].partitions[0].error_code == 0;
         is_taken.then_some(()).ok_or(format!("{answer:?}"))
@@ -50,8 +49,8 @@ fn await_replicas(cluster: &Cluster, replicas: &[i32]) {
     });
 }
 
-/// The files of batches in a directory, in order.
-fn logs(dir: &Path) -> Vec<PathBuf> {
+/// Returns a directory's `.log` files, sorted.
+fn segment_files(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut logs: Vec<_> = entries.map(|entry| entry.path()).collect();
     logs.retain(|path| path.extension().is_some_and(|suffix| suffix == "log"));
@@ -60,34 +59,45 @@ fn logs(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn batches(dir: &Path) -> Vec<u8> {
-    logs(dir).iter().flat_map(std::fs::read).collect::<Vec<_>>().concat()
+    segment_files(dir)
+        .iter()
+        .flat_map(std::fs::read)
+        .collect::<Vec<_>>()
+        .concat()
 }
 
-fn size(dir: &Path) -> u64 {
-    logs(dir)
+fn log_size(dir: &Path) -> u64 {
+    segment_files(dir)
         .iter()
         .flat_map(std::fs::metadata)
         .map(|file| file.len())
         .sum()
 }
 
-fn set(cluster: &Cluster, arguments: &[&str]) {
-    cluster.await_that("a setting is changed", || cluster.tool(1, arguments));
+fn retry_cli(cluster: &Cluster, arguments: &[&str]) {
+    cluster.wait_until("a setting is changed", || cluster.run_cli(1, arguments));
 }
 
 #[test]
-fn files_for_a_new_replica_are_throttled_and_go_on_when_their_leader_is_back() {
-    let mut cluster = Cluster::start(3, hurried);
-    create_topic(cluster.any(), TOPIC, (1, 1), &[("retention.ms", "-1")]);
+fn segment_transfer_is_throttled_and_resumes_after_leader_restart() {
+    let mut cluster = Cluster::start(3, short_intervals);
+    create_topic(cluster.any_addr(), TOPIC, (1, 1), &[("retention.ms", "-1")]);
     reassign(&cluster, &[2]);
     await_replicas(&cluster, &[2]);
-    let identity = cluster.identity();
+    let identity = cluster.new_producer();
     let batch = |number: u64| {
-        let first = number * u64::from(BATCH);
-        payload::batch(0, first, BATCH, Some((identity, first as i32)), Codec::None, TIMESTAMP)
+        let first = number * u64::from(BATCH_LEN);
+        payload::batch(
+            0,
+            first,
+            BATCH_LEN,
+            Some((identity, first as i32)),
+            Codec::None,
+            TIMESTAMP,
+        )
     };
     let write = |cluster: &Cluster, at, number| {
-        cluster.await_that("it takes a batch", || {
+        cluster.wait_until("it takes a batch", || {
             let written = cluster.connect(at).produce(TOPIC, 0, batch(number), Acks::All);
             written.map_err(|problem| problem.to_string())
         })
@@ -101,9 +111,9 @@ fn files_for_a_new_replica_are_throttled_and_go_on_when_their_leader_is_back() {
     );
 
     // As `kafka-reassign-partitions --throttle` does.
-    let rate = format!("follower.replication.throttled.rate={RATE}");
-    set(&cluster, &["config", "set", "--broker", "3", &rate]);
-    set(
+    let rate = format!("follower.replication.throttled.rate={THROTTLE_RATE}");
+    retry_cli(&cluster, &["config", "set", "--broker", "3", &rate]);
+    retry_cli(
         &cluster,
         &[
             "topic",
@@ -115,25 +125,25 @@ fn files_for_a_new_replica_are_throttled_and_go_on_when_their_leader_is_back() {
     );
     let begun = Instant::now();
     reassign(&cluster, &[3]);
-    let has = cluster.await_that("some has come", || {
-        let has = size(&coming);
-        (has > 2 * RATE).then_some(has).ok_or(format!("{has} bytes"))
+    let has = cluster.wait_until("some has come", || {
+        let has = log_size(&coming);
+        (has > 2 * THROTTLE_RATE).then_some(has).ok_or(format!("{has} bytes"))
     });
     assert!(
-        has as f64 <= (begun.elapsed().as_secs_f64() + 1.0) * RATE as f64,
+        has as f64 <= (begun.elapsed().as_secs_f64() + 1.0) * THROTTLE_RATE as f64,
         "{has} bytes"
     );
 
     cluster.kill(2);
     cluster.restart(2);
     write(&cluster, 2, BATCHES);
-    cluster.await_that("it goes on", || {
-        let now = size(&coming);
+    cluster.wait_until("it goes on", || {
+        let now = log_size(&coming);
         assert!(now >= has, "it has begun anew: {now} of {has} bytes");
-        (now > has + RATE).then_some(()).ok_or(format!("{now} bytes"))
+        (now > has + THROTTLE_RATE).then_some(()).ok_or(format!("{now} bytes"))
     });
     let written = batches(&old);
-    set(
+    retry_cli(
         &cluster,
         &[
             "topic",
@@ -145,29 +155,32 @@ fn files_for_a_new_replica_are_throttled_and_go_on_when_their_leader_is_back() {
     );
     await_replicas(&cluster, &[3]);
     assert!(batches(&new) == written && !coming.exists());
-    // It knows the producer.
-    assert_eq!(write(&cluster, 3, BATCHES - 1), (BATCHES - 1) as i64 * i64::from(BATCH));
+    // The new replica has the producer state, so it deduplicates a retry.
+    assert_eq!(
+        write(&cluster, 3, BATCHES - 1),
+        (BATCHES - 1) as i64 * i64::from(BATCH_LEN)
+    );
     cluster.stop();
 }
 
-fn impatient(id: i32) -> Vec<Setting> {
-    let mut settings = hurried(id);
+fn fast_cleaner_settings(id: i32) -> Vec<Setting> {
+    let mut settings = short_intervals(id);
     settings.push(("log.cleaner.backoff.ms", "100".to_owned()));
     settings.push(("broker.session.timeout.ms", "600000".to_owned()));
     settings
 }
 
 #[test]
-fn the_cleaner_waits_for_a_replica_that_is_away() {
+fn compaction_waits_for_offline_replica() {
     const WRITTEN: usize = 4 << 20;
-    let mut cluster = Cluster::start(3, impatient);
+    let mut cluster = Cluster::start(3, fast_cleaner_settings);
     create_topic(
-        cluster.any(),
+        cluster.any_addr(),
         TOPIC,
         (1, 3),
         &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")],
     );
-    cluster.await_whole();
+    cluster.await_healthy();
     cluster.kill(3);
     for id in [1, 2] {
         cluster.await_topic(id, TOPIC, "it is missed", |topic| {
@@ -180,13 +193,13 @@ fn the_cleaner_waits_for_a_replica_that_is_away() {
         let batch = batch.build();
         let written = cluster
             .connect_all()
-            .ask(|it| it.produce(TOPIC, 0, batch.clone(), Acks::All));
+            .call(|it| it.produce(TOPIC, 0, batch.clone(), Acks::All));
         written.expect("two are a majority");
     }
-    // Longer than a session lasts by default.
+    // Longer than the default broker session timeout.
     sleep(Duration::from_secs(8));
     let sizes =
-        |cluster: &Cluster| [1, 2, 3].map(|id| size(&cluster.dir().join(format!("data-{id}/{TOPIC}-0"))) as usize);
+        |cluster: &Cluster| [1, 2, 3].map(|id| log_size(&cluster.dir().join(format!("data-{id}/{TOPIC}-0"))) as usize);
     assert!(
         sizes(&cluster)[..2].iter().all(|size| *size > WRITTEN),
         "{:?}",
@@ -200,8 +213,8 @@ fn the_cleaner_waits_for_a_replica_that_is_away() {
     assert_eq!(brokers.len(), 3, "its session has not ended");
 
     cluster.restart(3);
-    cluster.await_whole();
-    cluster.await_that("all are cleaned", || {
+    cluster.await_healthy();
+    cluster.wait_until("all are cleaned", || {
         let sizes = sizes(&cluster);
         sizes
             .iter()
@@ -212,17 +225,17 @@ fn the_cleaner_waits_for_a_replica_that_is_away() {
     cluster.stop();
 }
 
-fn await_voters(cluster: &Cluster, what: &str, is_so: impl Fn(&[i32]) -> bool) -> Vec<i32> {
+fn await_voters(cluster: &Cluster, what: &str, condition: impl Fn(&[i32]) -> bool) -> Vec<i32> {
     let asked = describe_quorum_request::TopicData::default()
-        .with_topic_name(name("__cluster_metadata"))
+        .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![asked]);
-    cluster.await_that(what, || {
+    cluster.wait_until(what, || {
         let answer = cluster.connect(1).call(&request).map_err(|it| it.to_string())?;
         let quorum = &answer.topics.first().ok_or(format!("{answer:?}"))?.partitions[0];
         let voters: Vec<i32> = quorum.current_voters.iter().map(|it| it.replica_id.0).collect();
         let is_whole = (voters.len(), quorum.observers.len()) == (3, 1);
-        (is_whole && is_so(&voters))
+        (is_whole && condition(&voters))
             .then_some(voters)
             .ok_or(format!("{quorum:?}"))
     })
@@ -230,24 +243,27 @@ fn await_voters(cluster: &Cluster, what: &str, is_so: impl Fn(&[i32]) -> bool) -
 
 #[test]
 fn a_drained_node_loses_its_vote_and_gets_no_new_replicas() {
-    const LIST: &str = "controller.quorum.voters";
+    const VOTERS: &str = "controller.quorum.voters";
     // Node 4 is not listed, so it votes only as a substitute.
-    let mut cluster = Cluster::new(4, hurried);
+    let mut cluster = Cluster::new(4, short_intervals);
     let list = [1, 2, 3].map(|id| format!("{id}@{}", cluster.peer_address(id)));
     for id in 1..=4 {
         let own = cluster.peer_address(id).to_string();
         let settings = &mut cluster.options(id).settings;
-        settings.retain(|(name, _)| name != LIST);
-        settings.extend([(LIST.to_owned(), list.join(",")), ("weir.peer.listen".to_owned(), own)]);
+        settings.retain(|(name, _)| name != VOTERS);
+        settings.extend([
+            (VOTERS.to_owned(), list.join(",")),
+            ("weir.peer.listen".to_owned(), own),
+        ]);
     }
     cluster.start_together(&[1, 2, 3, 4]);
     await_voters(&cluster, "the listed nodes vote", |voters| voters == [1, 2, 3]);
     let drained = await_voters(&cluster, "three vote", |_| true)[0];
-    set(&cluster, &["cluster", "drain", &drained.to_string()]);
+    retry_cli(&cluster, &["cluster", "drain", &drained.to_string()]);
     await_voters(&cluster, "another votes", |voters| !voters.contains(&drained));
     let is_on_drained = |topic: &'static str| {
-        cluster.await_whole();
-        create_topic(cluster.any(), topic, (8, 3), &[]);
+        cluster.await_healthy();
+        create_topic(cluster.any_addr(), topic, (8, 3), &[]);
         let topic = cluster.await_topic(1, topic, "it is made", |topic| topic.partitions.len() == 8);
         topic
             .partitions
@@ -256,15 +272,15 @@ fn a_drained_node_loses_its_vote_and_gets_no_new_replicas() {
     };
     assert!(!is_on_drained("without"));
 
-    set(&cluster, &["cluster", "drain", &drained.to_string(), "--undo"]);
+    retry_cli(&cluster, &["cluster", "drain", &drained.to_string(), "--undo"]);
     await_voters(&cluster, "it votes again", |voters| voters.contains(&drained));
     assert!(is_on_drained("with"));
     cluster.stop();
 }
 
 #[test]
-fn committed_offsets_outlive_the_broker_that_was_alone_at_first() {
-    const OFFSETS: &str = "__consumer_offsets";
+fn offsets_topic_is_replicated_after_single_broker_grows_to_cluster() {
+    const OFFSETS_TOPIC: &str = "__consumer_offsets";
     let mut cluster = Cluster::new(3, |_| vec![("offsets.topic.num.partitions", "3".to_owned())]);
     let settings = cluster.options(1).settings.clone();
     cluster
@@ -272,8 +288,8 @@ fn committed_offsets_outlive_the_broker_that_was_alone_at_first() {
         .settings
         .retain(|(name, _)| name != "controller.quorum.voters");
     cluster.restart(1);
-    create_topic(cluster.any(), TOPIC, (1, 1), &[]);
-    let found = cluster.connect_all().ask(|it| it.find_coordinator("group"));
+    create_topic(cluster.any_addr(), TOPIC, (1, 1), &[]);
+    let found = cluster.connect_all().call(|it| it.find_coordinator("group"));
     found.expect("it is the coordinator");
     let committed = Committed {
         offset: 7,
@@ -281,23 +297,23 @@ fn committed_offsets_outlive_the_broker_that_was_alone_at_first() {
     };
     let answer = cluster
         .connect_all()
-        .ask(|it| it.commit("group", TOPIC, &[0], &committed));
+        .call(|it| it.commit("group", TOPIC, &[0], &committed));
     answer.expect("it takes offsets");
-    cluster.end(1);
+    cluster.stop_node(1);
 
     cluster.options(1).settings = settings;
     cluster.start_together(&[1, 2, 3]);
-    cluster.await_topic(2, OFFSETS, "it has grown", |topic| {
+    cluster.await_topic(2, OFFSETS_TOPIC, "it has grown", |topic| {
         topic.partitions.iter().all(|it| it.isr_nodes.len() == 3)
     });
-    cluster.await_that("no replica is on its way", || {
-        let status = cluster.tool(2, &["cluster", "status", "--output", "json"])?;
-        (!status.contains(OFFSETS) && !status.contains("__cluster_metadata"))
+    cluster.wait_until("no replica is on its way", || {
+        let status = cluster.run_cli(2, &["cluster", "status", "--output", "json"])?;
+        (!status.contains(OFFSETS_TOPIC) && !status.contains("__cluster_metadata"))
             .then_some(())
             .ok_or(status)
     });
     cluster.kill(1);
-    let found = cluster.connect_all().ask(|it| it.committed("group", TOPIC, &[0]));
+    let found = cluster.connect_all().call(|it| it.committed("group", TOPIC, &[0]));
     assert_eq!(found.expect("another is the coordinator"), [committed]);
     cluster.stop();
 }

@@ -1,21 +1,21 @@
-//! Three brokers as their operator meets them: started by Kafka's settings, in any order or wrongly, asked by probes, and scraped.
+//! Operating a cluster: Kafka-style configuration, start order, misconfiguration, readiness probes and metrics.
 
 use std::io::Write;
 use std::net::TcpStream;
 
 use crash_tests::cluster::{Cluster, create_topic, without_tie_breakers};
 
-fn page(cluster: &Cluster, id: i32, path: &str) -> String {
+fn admin_get(cluster: &Cluster, id: i32, path: &str) -> String {
     let mut stream = TcpStream::connect(cluster.admin(id)).unwrap();
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
     std::io::read_to_string(stream).unwrap()
 }
 
-/// Waits until what a broker's admin listener answers is so.
-fn await_page(cluster: &Cluster, id: i32, path: &str, is_so: impl Fn(&str) -> bool) {
-    cluster.await_that(&format!("{path} of node {id} says so"), || {
-        let page = page(cluster, id, path);
-        if is_so(&page) { Ok(()) } else { Err(page) }
+/// Waits until the admin listener's response for `path` satisfies `condition`.
+fn await_page(cluster: &Cluster, id: i32, path: &str, condition: impl Fn(&str) -> bool) {
+    cluster.wait_until(&format!("{path} of node {id} says so"), || {
+        let page = admin_get(cluster, id, path);
+        if condition(&page) { Ok(()) } else { Err(page) }
     });
 }
 
@@ -24,7 +24,7 @@ fn await_readiness(cluster: &Cluster, id: i32, status: &str) {
 }
 
 #[test]
-fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_majority() {
+fn cluster_forms_from_bootstrap_servers_and_readiness_follows_quorum() {
     let mut cluster = Cluster::new(3, |_| vec![without_tie_breakers()]);
     let addresses = [1, 2, 3].map(|id| cluster.peer_address(id).to_string());
     for (id, own) in (1..).zip(&addresses) {
@@ -39,9 +39,9 @@ fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_ma
         settings.extend(of_kafka.map(|(name, value)| (name.to_owned(), value)));
     }
     cluster.start_together(&[1, 2, 3]);
-    create_topic(cluster.any(), "t", (3, 3), &[]);
-    create_topic(cluster.any(), "pair", (3, 2), &[]);
-    cluster.await_whole();
+    create_topic(cluster.any_addr(), "t", (3, 3), &[]);
+    create_topic(cluster.any_addr(), "pair", (3, 2), &[]);
+    cluster.await_healthy();
     (1..=3).for_each(|id| await_readiness(&cluster, id, "200"));
 
     let topic = cluster.await_topic(1, "t", "it is led", |topic| {
@@ -57,14 +57,14 @@ fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_ma
         counts.any(|count| count != "0")
     });
     await_readiness(&cluster, last, "200");
-    cluster.await_that("a survivor is ready although it has a leaderless partition", || {
-        let pages = [next, last].map(|id| page(&cluster, id, "/readyz"));
+    cluster.wait_until("a survivor is ready although it has a leaderless partition", || {
+        let pages = [next, last].map(|id| admin_get(&cluster, id, "/readyz"));
         let are_ready = pages.iter().all(|page| page.split(' ').nth(1) == Some("200"));
         let is_listed = pages.iter().any(|page| page.contains("leaderless pair-"));
         (are_ready && is_listed).then_some(()).ok_or(pages.concat())
     });
-    cluster.await_that("health names the node that is gone", || {
-        let said = cluster.tool(last, &["cluster", "health"]).err().unwrap_or_default();
+    cluster.wait_until("health names the node that is gone", || {
+        let said = cluster.run_cli(last, &["cluster", "health"]).err().unwrap_or_default();
         let is_named = said.contains(&format!("problem  broker {leader}: "));
         is_named.then_some(()).ok_or(said)
     });
@@ -75,25 +75,25 @@ fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_ma
     cluster.stop();
 }
 
-/// Starts a node that has to refuse; the end of its log.
-fn refusal(cluster: &mut Cluster, id: i32) -> String {
+/// Starts a node that must fail to start, and returns the end of its log.
+fn expect_start_failure(cluster: &mut Cluster, id: i32) -> String {
     let mut starting = cluster.launch(id);
-    let status = cluster.await_that("it ends", || starting.ended().ok_or_else(|| "it runs".to_owned()));
+    let status = cluster.wait_until("it ends", || starting.exit_status().ok_or_else(|| "it runs".to_owned()));
     assert_eq!(status.code(), Some(1));
     cluster.options(id).log_tail()
 }
 
 #[test]
-fn nodes_come_in_any_order_and_only_into_their_own_cluster() {
-    const LIST: &str = "controller.quorum.voters";
+fn nodes_start_in_any_order_and_reject_foreign_data_directories() {
+    const VOTERS: &str = "controller.quorum.voters";
     let mut cluster = Cluster::new(4, |_| Vec::new());
     let list = [1, 2, 3]
         .map(|id| format!("{id}@{}", cluster.peer_address(id)))
         .join(",");
-    let without_list = |cluster: &mut Cluster, id| cluster.options(id).settings.retain(|(name, _)| name != LIST);
+    let without_list = |cluster: &mut Cluster, id| cluster.options(id).settings.retain(|(name, _)| name != VOTERS);
     let with_list = |cluster: &mut Cluster, id| {
         let own = cluster.peer_address(id).to_string();
-        let settings = [(LIST, list.clone()), ("weir.peer.listen", own)];
+        let settings = [(VOTERS, list.clone()), ("weir.peer.listen", own)];
         let known = &mut cluster.options(id).settings;
         known.retain(|(name, _)| settings.iter().all(|(new, _)| name != new));
         known.extend(settings.map(|(name, value)| (name.to_owned(), value)));
@@ -103,7 +103,7 @@ fn nodes_come_in_any_order_and_only_into_their_own_cluster() {
         with_list(&mut cluster, id);
         starting.push((id, cluster.launch(id)));
         let options = cluster.options(id).clone();
-        cluster.await_that("it waits for the next one", || {
+        cluster.wait_until("it waits for the next one", || {
             let log = options.log_tail();
             (id == 1 || log.contains("waiting for the other nodes"))
                 .then_some(())
@@ -112,26 +112,26 @@ fn nodes_come_in_any_order_and_only_into_their_own_cluster() {
     }
     starting.into_iter().for_each(|(id, it)| cluster.await_ready(id, it));
 
-    // A fourth one, which is not on the list, has been a broker by itself.
+    // Node 4 is not a listed voter and has previously run as a standalone broker.
     without_list(&mut cluster, 4);
     cluster.restart(4);
-    cluster.end(4);
+    cluster.stop_node(4);
     with_list(&mut cluster, 4);
-    let said = refusal(&mut cluster, 4);
+    let said = expect_start_failure(&mut cluster, 4);
     assert!(said.contains("separate clusters cannot be merged"), "{said}");
     std::fs::remove_dir_all(&cluster.options(4).data_dir).unwrap();
     cluster.restart(4);
     create_topic(cluster.address(4), "t", (1, 4), &[]);
-    cluster.await_whole();
+    cluster.await_healthy();
 
     for id in [1, 4] {
-        cluster.end(id);
+        cluster.stop_node(id);
         without_list(&mut cluster, id);
-        let said = refusal(&mut cluster, id);
+        let said = expect_start_failure(&mut cluster, id);
         assert!(said.contains("belongs to a cluster node"), "{said}");
         with_list(&mut cluster, id);
         cluster.restart(id);
     }
-    cluster.await_whole();
+    cluster.await_healthy();
     cluster.stop();
 }

@@ -1,7 +1,8 @@
-//! Three brokers whose leaders are killed under idempotent producers: nothing that was answered is lost, doubled or reordered, and
-//! producers go on soon. One that was away for longer than the log goes back takes over files.
+//! Kills the leaders of a three-broker cluster under idempotent producers. No acknowledged record may be lost,
+//! duplicated or reordered, and producers must resume quickly. A broker that falls behind the log start offset catches
+//! up by segment transfer.
 //!
-//! `WEIR_CLUSTER_KILLS` says how often a broker is killed.
+//! `WEIR_CLUSTER_KILLS` sets the number of kills.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,10 +10,10 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant, SystemTime};
 
 use crash_tests::client::{Acks, ClientError, Connection, ProducerIdentity};
-use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried, without_rebalancing};
-use crash_tests::ending::Ending;
+use crash_tests::cluster::{Addresses, Cluster, MAX_WAIT, create_topic, short_intervals, without_rebalancing};
+use crash_tests::ending::StopOnDrop;
 use crash_tests::payload;
-use crash_tests::summary::{Durations, from_env, say};
+use crash_tests::summary::{Durations, from_env, print_status};
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::protocol::StrBytes;
@@ -22,10 +23,10 @@ const NODES: i32 = 3;
 const PARTITIONS: i32 = 3;
 const TOPIC: &str = "load";
 const TIMESTAMP: i64 = 1_790_000_000_000;
-/// So many records are in a batch of the second test: some 350 kB.
-const BATCH: u32 = 1_000;
+/// About 350 kB per batch, for the segment transfer test.
+const BATCH_LEN: u32 = 1_000;
 
-/// One answered batch: where it is, and the writer's first sequence in it.
+/// An acknowledged batch: its base offset, first sequence number and record count.
 struct Acknowledged {
     offset: i64,
     first: u64,
@@ -37,12 +38,12 @@ fn now_ms() -> i64 {
     now.as_millis() as i64
 }
 
-/// The partition's leader, as soon as one answers.
+/// Waits until partition 0 has a leader that serves requests, and connects to it.
 fn await_leader(addresses: &Addresses) -> Connection {
     let begun = Instant::now();
     loop {
-        assert!(begun.elapsed() < PATIENCE, "nobody leads");
-        if let Some(mut leader) = leader(addresses, 0)
+        assert!(begun.elapsed() < MAX_WAIT, "nobody leads");
+        if let Some(mut leader) = connect_to_leader(addresses, 0)
             && leader.list_offset(TOPIC, 0, -1).is_ok()
         {
             return leader;
@@ -51,14 +52,13 @@ fn await_leader(addresses: &Addresses) -> Connection {
     }
 }
 
-/// A connection to the partition's leader.
-fn leader(addresses: &Addresses, partition: i32) -> Option<Connection> {
+fn connect_to_leader(addresses: &Addresses, partition: i32) -> Option<Connection> {
     let leader = leader_of(addresses, partition)?;
     let address = addresses.lock().get(&leader).copied();
     Connection::open(address?).ok()
 }
 
-/// The node that leads the partition, if it runs.
+/// The partition's leader, if that node is running.
 fn leader_of(addresses: &Addresses, partition: i32) -> Option<i32> {
     let known = addresses.lock().clone();
     for address in known.values() {
@@ -72,24 +72,24 @@ fn leader_of(addresses: &Addresses, partition: i32) -> Option<i32> {
     None
 }
 
-/// Writes batches one after the other, each again until it is answered; the longest time that one took.
+/// Produces batches one at a time, retrying each until it is acknowledged. Also returns the maximum latency.
 fn write(
     addresses: &Addresses,
     partition: i32,
     identity: ProducerIdentity,
-    ends: &AtomicBool,
+    stop: &AtomicBool,
 ) -> (Vec<Acknowledged>, Duration) {
     let (mut acknowledged, mut longest) = (Vec::new(), Duration::ZERO);
     let (mut connection, mut first) = (None, 0);
-    while !ends.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         let count = 1 + (first % 5) as u32;
         let producer = Some((identity, first as i32));
         let batch = payload::batch(partition as u32, first, count, producer, Codec::None, TIMESTAMP);
         let begun = Instant::now();
         let offset = loop {
-            assert!(begun.elapsed() < PATIENCE, "partition {partition} takes no batches");
+            assert!(begun.elapsed() < MAX_WAIT, "partition {partition} takes no batches");
             let Some(leader) = connection.as_mut() else {
-                connection = leader(addresses, partition);
+                connection = connect_to_leader(addresses, partition);
                 if connection.is_none() {
                     sleep(Duration::from_millis(5));
                 }
@@ -111,7 +111,7 @@ fn write(
     (acknowledged, longest)
 }
 
-/// Where a partition begins, and the offset of each record from there on.
+/// Returns the log start offset, and each record's offset by sequence number.
 fn read(connection: &mut Connection, partition: i32) -> Result<(i64, BTreeMap<u64, i64>), ClientError> {
     let mut found = BTreeMap::new();
     let beginning = connection.list_offset(TOPIC, partition, -2)?;
@@ -138,14 +138,14 @@ fn read(connection: &mut Connection, partition: i32) -> Result<(i64, BTreeMap<u6
     }
 }
 
-/// Reads a partition from its beginning, which it returns, and compares it with what was answered.
+/// Verifies the partition against the acknowledged batches and returns its log start offset.
 fn check(addresses: &Addresses, partition: i32, acknowledged: &[Acknowledged]) -> i64 {
     let begun = Instant::now();
-    // Meanwhile the lead may go back, and retention may move the beginning.
+    // Retry, because the leader and the log start offset can change during the read.
     let (beginning, found) = loop {
-        match leader(addresses, partition).map(|mut leader| read(&mut leader, partition)) {
+        match connect_to_leader(addresses, partition).map(|mut leader| read(&mut leader, partition)) {
             Some(Ok(read)) => break read,
-            other => assert!(begun.elapsed() < PATIENCE, "{partition} is not read: {other:?}"),
+            other => assert!(begun.elapsed() < MAX_WAIT, "{partition} is not read: {other:?}"),
         }
         sleep(Duration::from_millis(50));
     };
@@ -167,11 +167,11 @@ fn check(addresses: &Addresses, partition: i32, acknowledged: &[Acknowledged]) -
 }
 
 #[test]
-fn nothing_that_was_answered_is_lost_when_leaders_are_killed() {
+fn acknowledged_records_survive_leader_kills() {
     let kills: u32 = from_env("WEIR_CLUSTER_KILLS", 6);
-    let mut cluster = Cluster::start(NODES, hurried);
+    let mut cluster = Cluster::start(NODES, short_intervals);
     create_topic(
-        cluster.any(),
+        cluster.any_addr(),
         TOPIC,
         (PARTITIONS, 3),
         &[("segment.bytes", "1048576"), ("retention.ms", "-1")],
@@ -179,10 +179,10 @@ fn nothing_that_was_answered_is_lost_when_leaders_are_killed() {
     let ends = AtomicBool::new(false);
     let (mut failovers, mut written) = (Durations::default(), 0);
     scope(|scope| {
-        let _ending = Ending(&ends);
+        let _ending = StopOnDrop(&ends);
         let writers: Vec<_> = (0..PARTITIONS)
             .map(|partition| {
-                let (addresses, identity, ends) = (cluster.addresses.clone(), cluster.identity(), &ends);
+                let (addresses, identity, ends) = (cluster.addresses.clone(), cluster.new_producer(), &ends);
                 scope.spawn(move || write(&addresses, partition, identity, ends))
             })
             .collect();
@@ -190,14 +190,14 @@ fn nothing_that_was_answered_is_lost_when_leaders_are_killed() {
             sleep(Duration::from_millis(1_500));
             let id = 1 + kill as i32 % NODES;
             cluster.kill(id);
-            // Until all partitions have another leader that answers.
+            // Measure the time until every partition has a working leader.
             let killed = Instant::now();
             while (0..PARTITIONS).any(|partition| {
-                let found = leader(&cluster.addresses, partition);
+                let found = connect_to_leader(&cluster.addresses, partition);
                 found.is_none_or(|mut leader| leader.list_offset(TOPIC, partition, -1).is_err())
             }) {
                 assert!(
-                    killed.elapsed() < PATIENCE,
+                    killed.elapsed() < MAX_WAIT,
                     "no new leaders: see {}",
                     cluster.dir().display()
                 );
@@ -205,12 +205,12 @@ fn nothing_that_was_answered_is_lost_when_leaders_are_killed() {
             failovers.push(killed.elapsed());
             cluster.restart(id);
         }
-        // Others lead before a broker ends in order, and give the lead back.
+        // A graceful shutdown transfers leadership first. It returns to the preferred replica after the restart.
         for id in 1..=NODES {
-            cluster.end(id);
+            cluster.stop_node(id);
             cluster.restart(id);
         }
-        cluster.await_first_leaders();
+        cluster.await_preferred_leaders();
         ends.store(true, Ordering::Relaxed);
         let mut slowest = Durations::default();
         for (partition, writer) in (0..).zip(writers) {
@@ -219,7 +219,7 @@ fn nothing_that_was_answered_is_lost_when_leaders_are_killed() {
             written += acknowledged.len();
             assert_eq!(check(&cluster.addresses, partition, &acknowledged), 0);
         }
-        say(&format!(
+        print_status(&format!(
             "{kills} kills, {written} answered batches; until all have new leaders {failovers}, the slowest answers {slowest} \
              (least/median/greatest)"
         ));
@@ -229,25 +229,33 @@ fn nothing_that_was_answered_is_lost_when_leaders_are_killed() {
 }
 
 #[test]
-fn a_broker_that_was_away_for_longer_than_the_log_goes_back_takes_over_files() {
-    let mut cluster = Cluster::start(NODES, hurried);
+fn follower_behind_log_start_catches_up_by_segment_transfer() {
+    let mut cluster = Cluster::start(NODES, short_intervals);
     create_topic(
-        cluster.any(),
+        cluster.any_addr(),
         TOPIC,
         (PARTITIONS, 3),
         &[("segment.bytes", "1048576"), ("retention.bytes", "2097152")],
     );
-    let identity = cluster.identity();
+    let identity = cluster.new_producer();
     let dir = cluster.dir().display().to_string();
     let mut first = 0;
     let mut write = |addresses: &Addresses, batches: u32| {
         let mut acknowledged = Vec::new();
         for _ in 0..batches {
-            let batch = payload::batch(0, first, BATCH, Some((identity, first as i32)), Codec::None, now_ms());
+            let batch = payload::batch(
+                0,
+                first,
+                BATCH_LEN,
+                Some((identity, first as i32)),
+                Codec::None,
+                now_ms(),
+            );
             let begun = Instant::now();
             let offset = loop {
-                assert!(begun.elapsed() < PATIENCE, "it takes no batches: see {dir}");
-                let written = leader(addresses, 0).map(|mut it| it.produce(TOPIC, 0, batch.clone(), Acks::All));
+                assert!(begun.elapsed() < MAX_WAIT, "it takes no batches: see {dir}");
+                let written =
+                    connect_to_leader(addresses, 0).map(|mut it| it.produce(TOPIC, 0, batch.clone(), Acks::All));
                 match written {
                     Some(Ok(offset)) => break offset,
                     _ => sleep(Duration::from_millis(5)),
@@ -256,9 +264,9 @@ fn a_broker_that_was_away_for_longer_than_the_log_goes_back_takes_over_files() {
             acknowledged.push(Acknowledged {
                 offset,
                 first,
-                count: BATCH,
+                count: BATCH_LEN,
             });
-            first += u64::from(BATCH);
+            first += u64::from(BATCH_LEN);
         }
         acknowledged
     };
@@ -266,39 +274,39 @@ fn a_broker_that_was_away_for_longer_than_the_log_goes_back_takes_over_files() {
     cluster.kill(3);
     let mut acknowledged = write(&cluster.addresses, 20);
     let begun = Instant::now();
-    while leader(&cluster.addresses, 0).is_none_or(|mut it| it.list_offset(TOPIC, 0, -2).unwrap_or(0) == 0) {
-        assert!(begun.elapsed() < PATIENCE, "retention removes nothing");
+    while connect_to_leader(&cluster.addresses, 0).is_none_or(|mut it| it.list_offset(TOPIC, 0, -2).unwrap_or(0) == 0) {
+        assert!(begun.elapsed() < MAX_WAIT, "retention removes nothing");
         sleep(Duration::from_millis(50));
     }
 
     cluster.restart(3);
-    // The one that was away is of every majority now.
-    create_topic(cluster.any(), "single", (PARTITIONS, 1), &[]);
+    // With broker 1 killed, every majority needs the restarted broker.
+    create_topic(cluster.any_addr(), "single", (PARTITIONS, 1), &[]);
     cluster.kill(1);
     acknowledged.extend(write(&cluster.addresses, 2));
     let beginning = check(&cluster.addresses, 0, &acknowledged);
-    assert!(beginning > i64::from(BATCH), "what the third had is gone elsewhere");
+    assert!(beginning > i64::from(BATCH_LEN), "what the third had is gone elsewhere");
 
-    // Nobody has heard of a leader of the partition that only the first had.
+    // The topic must be listed even if the partition on broker 1 never reported a leader.
     let begun = Instant::now();
     let partitions = |address| {
         let topics = Connection::open(address).and_then(|mut any| any.describe_topics(Some(&["single"])));
         topics.map_or(0, |topics| topics.iter().map(|topic| topic.partitions.len()).sum())
     };
-    while partitions(cluster.any()) < PARTITIONS as usize {
-        assert!(begun.elapsed() < PATIENCE, "a topic is hidden: see {dir}");
+    while partitions(cluster.any_addr()) < PARTITIONS as usize {
+        assert!(begun.elapsed() < MAX_WAIT, "a topic is hidden: see {dir}");
         sleep(Duration::from_millis(50));
     }
     cluster.stop();
 }
 
 #[test]
-fn deleted_records_stay_deleted_under_the_next_leader() {
-    const TRIES: i64 = 3;
+fn deleted_records_stay_deleted_after_failover() {
+    const ROUNDS: i64 = 3;
     let mut cluster = Cluster::start(NODES, without_rebalancing);
-    create_topic(cluster.any(), TOPIC, (PARTITIONS, 3), &[]);
-    let identity = cluster.identity();
-    for first in 0..TRIES * 10 {
+    create_topic(cluster.any_addr(), TOPIC, (PARTITIONS, 3), &[]);
+    let identity = cluster.new_producer();
+    for first in 0..ROUNDS * 10 {
         let batch = payload::batch(
             0,
             first as u64,
@@ -308,9 +316,9 @@ fn deleted_records_stay_deleted_under_the_next_leader() {
             now_ms(),
         );
         let produce = |broker: &mut Connection| broker.produce(TOPIC, 0, batch.clone(), Acks::All);
-        cluster.connect_all().ask(produce).unwrap();
+        cluster.connect_all().call(produce).unwrap();
     }
-    for number in 1..=TRIES {
+    for number in 1..=ROUNDS {
         let offset = number * 10;
         let partition = DeleteRecordsPartition::default().with_offset(offset);
         let topic = DeleteRecordsTopic::default()

@@ -1,109 +1,109 @@
 //! The real binary killed with SIGKILL under load at random moments, started again, and checked: every acknowledged record
 //! is there once, in order, offsets have no gaps, committed offsets and created topics are kept.
 //!
-//! `WEIR_KILLS` says how often (20), `WEIR_CRASH_SEED` repeats what the clients do, as far as a real process repeats.
+//! `WEIR_KILLS` sets the number of kills (default 20). `WEIR_CRASH_SEED` replays the clients' random choices, but not
+//! the timing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crash_tests::check::{Keeps, ReadBack};
+use crash_tests::check::{Guarantee, ReadBack};
 use crash_tests::ledger::{Ledger, Totals};
 use crash_tests::load::Load;
-use crash_tests::scene::Scene;
-use crash_tests::summary::{Durations, from_env, say};
+use crash_tests::scene::Fixture;
+use crash_tests::summary::{Durations, from_env, print_status};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::ring::{AIMED_AT_RING, RingUse, SMALL_RING, await_ring};
+use crate::ring::{RING_CRASH_PROBABILITY, RingCoverage, SMALL_RING, await_ring};
 
-/// So many kills share a data directory.
-const KILLS_OF_A_CAMPAIGN: u64 = 25;
-/// Retention is looked at often, so that one topic always expires.
+const KILLS_PER_DATA_DIR: u64 = 25;
+/// Check retention often, so that one topic's segments are constantly expiring.
 const SETTINGS: [(&str, &str); 2] = [("log.retention.check.interval.ms", "200"), SMALL_RING];
-/// How often a start is killed before it is ready.
-const KILLED_STARTS: f64 = 0.25;
-/// On tmpfs a broker makes no ring: after one wait of this length there are no more.
+/// Probability of killing the broker during startup.
+const STARTUP_KILL_PROBABILITY: f64 = 0.25;
+/// A broker creates no write-ahead ring on tmpfs, so the test stops waiting for one after the first timeout.
 const RING_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_killed_broker_keeps_what_it_acknowledged() {
     let kills: u64 = from_env("WEIR_KILLS", 20);
     let seed: u64 = from_env("WEIR_CRASH_SEED", rand::random());
-    say(&format!("kills: WEIR_CRASH_SEED={seed}"));
-    let mut tally = Tally::default();
+    print_status(&format!("kills: WEIR_CRASH_SEED={seed}"));
+    let mut stats = Stats::default();
     let mut random = StdRng::seed_from_u64(seed);
-    while tally.kills < kills {
-        let count = KILLS_OF_A_CAMPAIGN.min(kills - tally.kills);
-        let mut scene = Scene::new(None, &SETTINGS, Ledger::default()).unwrap();
-        if let Err(problem) = campaign(&mut scene, random.random(), count, &mut tally) {
+    while stats.kills < kills {
+        let count = KILLS_PER_DATA_DIR.min(kills - stats.kills);
+        let mut fixture = Fixture::new(None, &SETTINGS, Ledger::default()).unwrap();
+        if let Err(problem) = run_kill_cycles(&mut fixture, random.random(), count, &mut stats) {
             panic!(
                 "after {} kills with WEIR_CRASH_SEED={seed}: {problem}\n{}",
-                tally.kills,
-                scene.keep()
+                stats.kills,
+                fixture.keep_files()
             );
         }
-        tally.close(&scene);
-        if tally.kills < kills {
-            say(&format!("kills: {} of {kills}", tally.kills));
+        stats.accumulate(&fixture);
+        if stats.kills < kills {
+            print_status(&format!("kills: {} of {kills}", stats.kills));
         }
     }
-    say(&format!("kills: {tally}"));
+    print_status(&format!("kills: {stats}"));
     assert!(
-        tally.load.acknowledged > 0 && tally.load.commits > 0 && tally.load.topics > 0,
-        "{tally}"
+        stats.load.acknowledged > 0 && stats.load.commits > 0 && stats.load.topics > 0,
+        "{stats}"
     );
-    tally.ring.assert_mostly_in_use();
+    stats.ring.assert_mostly_in_use();
 }
 
-fn campaign(scene: &mut Scene, seed: u64, kills: u64, tally: &mut Tally) -> Result<(), String> {
+fn run_kill_cycles(fixture: &mut Fixture, seed: u64, kills: u64, stats: &mut Stats) -> Result<(), String> {
     let mut random = StdRng::seed_from_u64(seed);
-    let mut load = Load::new(random.random(), Arc::clone(&scene.ledger)).with_churn(random.random());
+    let mut load = Load::new(random.random(), Arc::clone(&fixture.ledger)).with_churn(random.random());
     for kill in 0..kills {
-        while random.random_bool(KILLED_STARTS) {
-            scene.start_and_kill(Duration::from_micros(random.random_range(0..150_000)))?;
-            tally.killed_starts += 1;
+        while random.random_bool(STARTUP_KILL_PROBABILITY) {
+            fixture.start_and_kill(Duration::from_micros(random.random_range(0..150_000)))?;
+            stats.killed_starts += 1;
         }
-        let mut broker = scene.start()?;
+        let mut broker = fixture.start()?;
         if kill == 0 {
             load.create_topics(broker.address)
-                .map_err(|problem| scene.tell(&problem.to_string()))?;
+                .map_err(|problem| fixture.with_log(&problem.to_string()))?;
         }
-        tally.repeats += scene.check(&broker, Keeps::Everything)?.repeats;
-        let awaits_ring = random.random_bool(AIMED_AT_RING) && !tally.has_waited_in_vain;
+        stats.resent_batches += fixture.check(&broker, Guarantee::AllAcknowledged)?.resent_batches;
+        let awaits_ring = random.random_bool(RING_CRASH_PROBABILITY) && !stats.ring_timed_out;
         let lasting_ms = random.random_range(if awaits_ring { 0..1100 } else { 10..1500 });
         let meanwhile = || {
-            tally.has_waited_in_vain |= awaits_ring && !await_ring(&scene.options.data_dir, RING_TIMEOUT);
+            stats.ring_timed_out |= awaits_ring && !await_ring(&fixture.options.data_dir, RING_TIMEOUT);
             std::thread::sleep(Duration::from_millis(lasting_ms));
         };
         let address = broker.address;
         let mut ended = None;
         let findings = load.run_during(address, meanwhile, || {
-            ended = broker.ended();
+            ended = broker.unexpected_exit();
             broker.kill();
         });
-        tally.kills += 1;
-        tally.ring.count_crash(&scene.options.data_dir);
+        stats.kills += 1;
+        stats.ring.count_crash(&fixture.options.data_dir);
         if let Some(problem) = ended
             .into_iter()
             .chain(findings)
             .reduce(|all, one| format!("{all}\n{one}"))
         {
-            return Err(scene.tell(&problem));
+            return Err(fixture.with_log(&problem));
         }
     }
-    // Once more from the first record on, before and after a stop in order.
+    // Reread everything from offset 0, before and after a clean shutdown.
     for _ in 0..2 {
-        let broker = scene.start()?;
-        let before = std::mem::take(&mut scene.read_back);
-        let report = scene.check(&broker, Keeps::Everything)?;
-        if !begins_with(&scene.read_back, &before) {
-            return Err(scene.tell("read from the start, records are not what they were when read one by one"));
+        let broker = fixture.start()?;
+        let before = std::mem::take(&mut fixture.read_back);
+        let report = fixture.check(&broker, Guarantee::AllAcknowledged)?;
+        if !begins_with(&fixture.read_back, &before) {
+            return Err(fixture.with_log("read from the start, records are not what they were when read one by one"));
         }
-        broker.stop(&scene.options)?;
-        tally.kept = report.kept_records;
-        tally.lucky = report.lucky_records;
+        broker.stop(&fixture.options)?;
+        stats.kept = report.kept_records;
+        stats.optional = report.optional_records;
     }
-    tally.checked_records += tally.kept + tally.lucky;
+    stats.checked_records += stats.kept + stats.optional;
     Ok(())
 }
 
@@ -112,34 +112,34 @@ fn begins_with(all: &ReadBack, before: &ReadBack) -> bool {
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct Stats {
     kills: u64,
     killed_starts: u64,
     load: Totals,
     kept: u64,
-    lucky: u64,
+    optional: u64,
     checked_records: u64,
-    repeats: u64,
-    ring: RingUse,
-    has_waited_in_vain: bool,
+    resent_batches: u64,
+    ring: RingCoverage,
+    ring_timed_out: bool,
     restarts: Durations,
     ready_in: Durations,
 }
 
-impl Tally {
-    fn close(&mut self, scene: &Scene) {
-        let totals = scene.ledger.totals();
+impl Stats {
+    fn accumulate(&mut self, fixture: &Fixture) {
+        let totals = fixture.ledger.totals();
         self.load.acknowledged += totals.acknowledged;
         self.load.unknown += totals.unknown;
         self.load.commits += totals.commits;
         self.load.topics += totals.topics;
-        self.ring.count_starts(&scene.options.log);
-        self.restarts.extend(&scene.restarts);
-        self.ready_in.extend(&scene.ready_in);
+        self.ring.count_starts(&fixture.options.log);
+        self.restarts.extend(&fixture.restarts);
+        self.ready_in.extend(&fixture.ready_in);
     }
 }
 
-impl std::fmt::Display for Tally {
+impl std::fmt::Display for Stats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -152,7 +152,7 @@ impl std::fmt::Display for Tally {
             self.checked_records,
             self.load.commits,
             self.load.topics,
-            self.repeats,
+            self.resent_batches,
             self.ring,
             self.restarts,
             self.ready_in

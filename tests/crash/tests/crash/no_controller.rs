@@ -1,4 +1,4 @@
-//! Four brokers, of which two voters of the metadata are dead.
+//! A four-broker cluster without a controller, because two of the three metadata voters are down.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ fn voters(cluster: &Cluster) -> Vec<i32> {
 
 fn new_producer_id(cluster: &Cluster, node: i32) -> i64 {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    cluster.await_that("a producer gets an id", || {
+    cluster.wait_until("a producer gets an id", || {
         let response = cluster.connect(node).call(&request).unwrap();
         let is_given = response.error_code == 0;
         is_given
@@ -36,8 +36,8 @@ fn new_producer_id(cluster: &Cluster, node: i32) -> i64 {
 #[test]
 fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
     let mut cluster = Cluster::start(4, |_| Vec::new());
-    create_topic(cluster.any(), "t", (4, 1), &[]);
-    cluster.await_whole();
+    create_topic(cluster.any_addr(), "t", (4, 1), &[]);
+    cluster.await_healthy();
     let [first, second, survivor] = voters(&cluster)[..] else {
         panic!("there are three voters");
     };
@@ -48,7 +48,7 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
     cluster.kill(first);
     cluster.kill(second);
     let listener = format!("PLAINTEXT://{}", cluster.address(survivor));
-    cluster.end(survivor);
+    cluster.stop_node(survivor);
     cluster
         .options(survivor)
         .settings
@@ -66,7 +66,7 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
     let (mut connection, begun) = (cluster.connect(survivor), Instant::now());
     for _ in 0..REQUESTS {
         assert_ne!(connection.call(&create).unwrap().topics[0].error_code, 0);
-        // The restarted broker has a part of the other one's reserve.
+        // The restarted broker gets part of the other broker's reserved producer ids.
         for node in cluster.running() {
             assert!(ids.insert(new_producer_id(&cluster, node)));
         }
@@ -74,17 +74,17 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
     }
     assert!(begun.elapsed() < REQUESTS * Duration::from_secs(2));
 
-    let health = cluster.tool(survivor, &["cluster", "health"]).unwrap_err();
+    let health = cluster.run_cli(survivor, &["cluster", "health"]).unwrap_err();
     assert!(health.contains("there is no controller"), "{health}");
     let alter = ["config", "set", "retention.ms=-1", "--topic", "t", "--timeout", "20"];
-    let refusal = cluster.tool(survivor, &alter).unwrap_err();
+    let refusal = cluster.run_cli(survivor, &alter).unwrap_err();
     assert!(refusal.contains("NOT_CONTROLLER"), "{refusal}");
 
     cluster.start_together(&[first, second]);
-    cluster.await_whole();
+    cluster.await_healthy();
     for node in 1..=4 {
         assert!(ids.insert(new_producer_id(&cluster, node)));
     }
-    cluster.await_that("a change is made", || cluster.tool(survivor, &alter));
+    cluster.wait_until("a change is made", || cluster.run_cli(survivor, &alter));
     cluster.stop();
 }

@@ -1,10 +1,10 @@
-//! The real binary under power cuts: its disk is recorded below the filesystem, images are cut at random points with
-//! unsynced writes dropped, and the binary is started on each, with another boot id. Nothing acknowledged with acks=all, no
-//! committed offset and no created topic is missing. With `write.caching` on, records are; with syncs that do nothing,
-//! commits and topics too: so the test sees.
+//! Simulates power loss. The broker's writes are recorded below the filesystem, disk images are built at random points
+//! with unsynced writes dropped, and the broker starts on each image with a new boot id. No record acknowledged with
+//! acks=all, committed offset or created topic may be missing. Two control tests show that loss is detected:
+//! `write.caching` loses records, and disabling fsync also loses commits and topics.
 //!
-//! `WEIR_POWER_CUTS` says how many images (20), `WEIR_CRASH_SEED` repeats what can be repeated. Needs root,
-//! /dev/fuse and strace.
+//! `WEIR_POWER_CUTS` sets the number of images (default 20), and `WEIR_CRASH_SEED` replays the random choices. Requires
+//! root, /dev/fuse and strace.
 
 use std::ops::Range;
 use std::path::Path;
@@ -12,63 +12,64 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crash_tests::broker_process::Broker;
-use crash_tests::check::{Keeps, ReadBack, Report, check};
+use crash_tests::check::{Guarantee, ReadBack, Report, check};
 use crash_tests::client::{Acks, Connection};
-use crash_tests::cluster::PATIENCE;
+use crash_tests::cluster::MAX_WAIT;
 use crash_tests::ledger::{Ledger, Totals};
 use crash_tests::load::Load;
 use crash_tests::payload;
-use crash_tests::scene::Scene;
-use crash_tests::summary::{Durations, from_env, say};
+use crash_tests::scene::Fixture;
+use crash_tests::summary::{Durations, from_env, print_status};
 use power_cut::{CutPoint, PowerCutDisk};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::compression::Codec;
 
-use crate::ring::{RingUse, SMALL_RING, await_ring, choose_cut};
+use crate::ring::{RingCoverage, SMALL_RING, await_ring, choose_cut};
 
 const DISK_BYTES: u64 = 1 << 30;
-/// So many images are cut from one recording.
-const IMAGES_OF_A_RECORDING: u64 = 50;
-/// How often a cut falls into the first start, before any topic is there.
-const EARLY_CUTS: f64 = 0.1;
-/// The writer of what is written to show that a broker serves after the cut.
-const PROBE: payload::WriterId = u32::MAX;
+const IMAGES_PER_RECORDING: u64 = 50;
+/// Probability of a cut during the first start, before the topics exist.
+const EARLY_CUT_PROBABILITY: f64 = 0.1;
+/// Writer id of the records that show that the broker accepts writes after a cut.
+const PROBE_WRITER: payload::WriterId = u32::MAX;
 
-/// What keeps, or does not keep, the data of a recording.
+/// The broker's durability during a recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Syncs {
-    /// As it is by default.
+enum SyncMode {
+    /// The default settings.
     Durable,
     /// `write.caching` on: batches may be lost, nothing else.
     WriteCaching,
-    /// The broker's syncs do nothing: anything may be lost.
+    /// fsync is a no-op: anything may be lost.
     Nothing,
 }
 
 #[test]
 fn a_power_cut_leaves_what_was_acknowledged() {
-    run_until_seen(Syncs::Durable, from_env("WEIR_POWER_CUTS", 20), |tally| {
-        tally.ring.assert_needed();
-        tally.kept_records > 0 && tally.kept_others > 0 && tally.lost_writes > 0
+    run_until_loss_seen(SyncMode::Durable, from_env("WEIR_POWER_CUTS", 20), |stats| {
+        stats.ring.assert_used_in_recovery();
+        stats.kept_records > 0 && stats.kept_commits_and_topics > 0 && stats.lost_writes > 0
     });
 }
 
 #[test]
-fn with_write_caching_a_power_cut_costs_records() {
-    run_until_seen(Syncs::WriteCaching, few_images(), |tally| tally.lost_records > 0);
-}
-
-#[test]
-fn without_syncs_a_power_cut_costs_records_commits_and_topics() {
-    run_until_seen(Syncs::Nothing, few_images(), |tally| {
-        tally.lost_records > 0 && tally.lost_commits > 0 && tally.lost_topics > 0
+fn power_cut_with_write_caching_loses_only_records() {
+    run_until_loss_seen(SyncMode::WriteCaching, control_image_count(), |stats| {
+        stats.lost_records > 0
     });
 }
 
-/// The cuts are random. All of one run can fall before the first commit, or where the device has no unsynced write to drop.
-/// A run that loses what it must keep fails at once.
-fn run_until_seen(syncs: Syncs, images: u64, shows_loss: impl Fn(&Tally) -> bool) {
+#[test]
+fn power_cut_without_fsync_loses_records_commits_and_topics() {
+    run_until_loss_seen(SyncMode::Nothing, control_image_count(), |stats| {
+        stats.lost_records > 0 && stats.lost_commits > 0 && stats.lost_topics > 0
+    });
+}
+
+/// Repeats the run until `shows_loss` holds, because all random cuts of one run can fall before the first commit, or
+/// where no write is unsynced. Losing guaranteed data fails immediately.
+fn run_until_loss_seen(syncs: SyncMode, images: u64, shows_loss: impl Fn(&Stats) -> bool) {
     const RUNS: usize = 5;
     assert!(
         (0..RUNS).any(|_| shows_loss(&run(syncs, images))),
@@ -76,109 +77,109 @@ fn run_until_seen(syncs: Syncs, images: u64, shows_loss: impl Fn(&Tally) -> bool
     );
 }
 
-/// A loss is soon seen.
-fn few_images() -> u64 {
-    from_env("WEIR_POWER_CUTS", 20).min(IMAGES_OF_A_RECORDING)
+/// The control tests need only a few images to observe a loss.
+fn control_image_count() -> u64 {
+    from_env("WEIR_POWER_CUTS", 20).min(IMAGES_PER_RECORDING)
 }
 
-fn run(syncs: Syncs, images: u64) -> Tally {
+fn run(syncs: SyncMode, images: u64) -> Stats {
     let seed: u64 = from_env("WEIR_CRASH_SEED", rand::random());
-    say(&format!("power cuts, {syncs:?}: WEIR_CRASH_SEED={seed}"));
+    print_status(&format!("power cuts, {syncs:?}: WEIR_CRASH_SEED={seed}"));
     let mut random = StdRng::seed_from_u64(seed);
-    let mut tally = Tally::default();
-    while tally.images < images {
-        let most = if syncs == Syncs::Nothing {
+    let mut stats = Stats::default();
+    while stats.images < images {
+        let most = if syncs == SyncMode::Nothing {
             images.div_ceil(2)
         } else {
-            IMAGES_OF_A_RECORDING
+            IMAGES_PER_RECORDING
         };
-        let count = most.min(images - tally.images);
-        if let Err(problem) = recording(&mut random, syncs, count, &mut tally) {
+        let count = most.min(images - stats.images);
+        if let Err(problem) = record_and_verify(&mut random, syncs, count, &mut stats) {
             panic!(
                 "power cuts, {syncs:?}, after {} images with WEIR_CRASH_SEED={seed}: {problem}",
-                tally.images
+                stats.images
             );
         }
-        if tally.images < images {
-            say(&format!("power cuts, {syncs:?}: {} of {images}", tally.images));
+        if stats.images < images {
+            print_status(&format!("power cuts, {syncs:?}: {} of {images}", stats.images));
         }
     }
-    say(&format!("power cuts, {syncs:?}: {tally}"));
-    tally
+    print_status(&format!("power cuts, {syncs:?}: {stats}"));
+    stats
 }
 
-/// Records a broker under load, and judges images of its disk.
-fn recording(random: &mut StdRng, syncs: Syncs, images: u64, tally: &mut Tally) -> Result<(), String> {
+/// Records a broker's disk writes under load, then verifies `images` power-cut images.
+fn record_and_verify(random: &mut StdRng, syncs: SyncMode, images: u64, stats: &mut Stats) -> Result<(), String> {
     let options = match syncs {
-        Syncs::Durable | Syncs::WriteCaching => "",
-        // At first nothing reaches the disk while the test lasts; then what the filesystem commits by itself.
-        Syncs::Nothing if tally.images == 0 => "commit=300",
-        Syncs::Nothing => "commit=1",
+        SyncMode::Durable | SyncMode::WriteCaching => "",
+        // The first recording has no background writeback. In later ones the filesystem commits every second.
+        SyncMode::Nothing if stats.images == 0 => "commit=300",
+        SyncMode::Nothing => "commit=1",
     };
     let disk = PowerCutDisk::with_options(DISK_BYTES, &std::env::temp_dir(), options);
     let disk = Arc::new(disk.map_err(|problem| problem.to_string())?);
     let clock = Arc::clone(&disk);
     let settings: &[_] = match syncs {
-        Syncs::WriteCaching => &[("write.caching", "true")],
-        Syncs::Durable => &[SMALL_RING],
-        // The ring's writes are durable without any of the calls that do nothing here.
-        Syncs::Nothing => &[("weir.log.ring.bytes", "0")],
+        SyncMode::WriteCaching => &[("write.caching", "true")],
+        SyncMode::Durable => &[SMALL_RING],
+        // Disable the write-ahead ring, whose writes are durable without fsync.
+        SyncMode::Nothing => &[("weir.log.ring.bytes", "0")],
     };
     let data_dir = disk.mount_point().join("data");
-    let mut scene = Scene::new(Some(&data_dir), settings, Ledger::with_clock(move || clock.now()))?;
-    scene.options.without_syncs = syncs == Syncs::Nothing;
-    let recorded = record(random, &mut scene, &disk, syncs);
-    scene.options.without_syncs = false;
+    let mut fixture = Fixture::new(Some(&data_dir), settings, Ledger::with_clock(move || clock.now()))?;
+    fixture.options.without_syncs = syncs == SyncMode::Nothing;
+    let recorded = record(random, &mut fixture, &disk, syncs);
+    fixture.options.without_syncs = false;
     let result = recorded.and_then(|(topics_at, with_ring)| {
-        tally.add(scene.ledger.totals());
+        stats.add(fixture.ledger.totals());
         let cut_points = disk.cut_points();
         let early = cut_points.partition_point(|cut| *cut < topics_at);
         for _ in 0..images {
-            let cut = match random.random_bool(EARLY_CUTS) && early > 0 {
+            let cut = match random.random_bool(EARLY_CUT_PROBABILITY) && early > 0 {
                 true => cut_points[random.random_range(0..early)],
                 false => choose_cut(random, &cut_points[early..], &with_ring),
             };
             let image_seed = random.random();
-            judge_image(&mut scene, &disk, cut, image_seed, syncs, tally)
+            verify_image(&mut fixture, &disk, cut, image_seed, syncs, stats)
                 .map_err(|problem| format!("image of {cut:?} with seed {image_seed}: {problem}"))?;
         }
-        tally.ring.count_starts(&scene.options.log);
+        stats.ring.count_starts(&fixture.options.log);
         Ok(())
     });
-    result.map_err(|problem| format!("{problem}\n{}", scene.keep()))
+    result.map_err(|problem| format!("{problem}\n{}", fixture.keep_files()))
 }
 
-/// Runs the load, through a kill and a restart more often than not. Returns where the first topics were there, and the times in
-/// which a ring was in use.
+/// Runs the workload, usually across kills and restarts. Returns the cut point at which the initial topics existed, and
+/// the ranges in which the write-ahead ring was in use.
 fn record(
     random: &mut StdRng,
-    scene: &mut Scene,
+    fixture: &mut Fixture,
     disk: &PowerCutDisk,
-    syncs: Syncs,
+    syncs: SyncMode,
 ) -> Result<(CutPoint, Vec<Range<CutPoint>>), String> {
-    let mut load = Load::new(random.random(), Arc::clone(&scene.ledger));
+    let mut load = Load::new(random.random(), Arc::clone(&fixture.ledger));
     let (mut topics_at, mut with_ring) = (None, Vec::new());
     for _ in 0..random.random_range(1..=3) {
-        let mut broker = scene.start()?;
+        let mut broker = fixture.start()?;
         if topics_at.is_none() {
             load.create_topics(broker.address)
-                .map_err(|problem| scene.tell(&problem.to_string()))?;
+                .map_err(|problem| fixture.with_log(&problem.to_string()))?;
             topics_at = Some(disk.now());
         }
-        scene.check(&broker, Keeps::Everything)?;
+        fixture.check(&broker, Guarantee::AllAcknowledged)?;
         let lasting = Duration::from_millis(random.random_range(500..2000));
         let meanwhile = || {
-            if syncs != Syncs::Durable {
+            if syncs != SyncMode::Durable {
                 return std::thread::sleep(lasting);
             }
-            await_ring(&scene.options.data_dir, PATIENCE);
+            await_ring(&fixture.options.data_dir, MAX_WAIT);
             let from = disk.now();
             std::thread::sleep(lasting);
             with_ring.push(from..disk.now());
         };
         let mut ended = None;
         let findings = load.run_during(broker.address, meanwhile, || {
-            ended = broker.ended();
+            ended = broker.unexpected_exit();
             broker.kill();
         });
         if let Some(problem) = ended
@@ -186,92 +187,99 @@ fn record(
             .chain(findings)
             .reduce(|all, one| format!("{all}\n{one}"))
         {
-            return Err(scene.tell(&problem));
+            return Err(fixture.with_log(&problem));
         }
     }
     Ok((topics_at.ok_or("nothing was recorded")?, with_ring))
 }
 
-fn judge_image(
-    scene: &mut Scene,
+fn verify_image(
+    fixture: &mut Fixture,
     disk: &PowerCutDisk,
     cut: CutPoint,
     seed: u64,
-    syncs: Syncs,
-    tally: &mut Tally,
+    syncs: SyncMode,
+    stats: &mut Stats,
 ) -> Result<(), String> {
     let image = disk.image(cut, seed).map_err(|problem| problem.to_string())?;
     let loss = image.loss();
-    tally.images += 1;
-    tally.lost_writes += loss.lost as u64;
-    tally.torn_writes += loss.torn as u64;
-    scene.options.data_dir = image.mount_point().join("data");
-    tally.ring.count_crash(&scene.options.data_dir);
-    scene.options.reboot().map_err(|problem| problem.to_string())?;
-    scene.read_back = ReadBack::new();
-    let result = start_and_check(scene, cut, syncs, tally);
-    if result.is_err() && syncs != Syncs::Nothing {
-        keep_data(scene);
+    stats.images += 1;
+    stats.lost_writes += loss.lost as u64;
+    stats.torn_writes += loss.torn as u64;
+    fixture.options.data_dir = image.mount_point().join("data");
+    stats.ring.count_crash(&fixture.options.data_dir);
+    fixture.options.reboot().map_err(|problem| problem.to_string())?;
+    fixture.read_back = ReadBack::new();
+    let result = start_and_check(fixture, cut, syncs, stats);
+    if result.is_err() && syncs != SyncMode::Nothing {
+        keep_data(fixture);
     }
     image.unmount().map_err(|problem| problem.to_string())?;
     match result {
-        // A broker whose syncs did nothing may find anything on its disk, and need not start.
-        Err(_) if syncs == Syncs::Nothing => tally.refused += 1,
+        // Without fsync the disk can be in any state, so the broker may refuse to start.
+        Err(_) if syncs == SyncMode::Nothing => stats.refused += 1,
         result => result.map_err(|problem| format!("{loss:?}: {problem}"))?,
     }
     Ok(())
 }
 
-fn start_and_check(scene: &mut Scene, cut: CutPoint, syncs: Syncs, tally: &mut Tally) -> Result<(), String> {
-    let broker = scene.start()?;
-    tally.restarts.push(broker.started_in);
-    let checked = check(broker.address, &scene.ledger, &mut scene.read_back, Keeps::Synced(cut));
-    let report = checked.map_err(|problem| scene.tell(&problem.to_string()))?;
-    tally.count(&report);
+fn start_and_check(fixture: &mut Fixture, cut: CutPoint, syncs: SyncMode, stats: &mut Stats) -> Result<(), String> {
+    let broker = fixture.start()?;
+    stats.restarts.push(broker.started_in);
+    let checked = check(
+        broker.address,
+        &fixture.ledger,
+        &mut fixture.read_back,
+        Guarantee::Synced(cut),
+    );
+    let report = checked.map_err(|problem| fixture.with_log(&problem.to_string()))?;
+    stats.count(&report);
     let problems = match syncs {
-        Syncs::Durable => report.problems(),
-        Syncs::WriteCaching => [report.violations, report.lost_topics, report.lost_commits].concat(),
-        Syncs::Nothing => Vec::new(),
+        SyncMode::Durable => report.problems(),
+        SyncMode::WriteCaching => [report.violations, report.lost_topics, report.lost_commits].concat(),
+        SyncMode::Nothing => Vec::new(),
     };
     if !problems.is_empty() {
-        return Err(scene.tell(&problems.join("\n")));
+        return Err(fixture.with_log(&problems.join("\n")));
     }
-    probe(scene, &broker)
+    probe(fixture, &broker)
 }
 
-/// Whether every partition takes what comes next, where the log ended.
-fn probe(scene: &Scene, broker: &Broker) -> Result<(), String> {
-    let mut client = Connection::open(broker.address).map_err(|problem| scene.tell(&problem.to_string()))?;
-    for (partition, found) in &scene.read_back {
-        let batch = payload::batch(PROBE, 0, 1, None, Codec::None, 1_700_000_000_000);
+/// Checks that every partition accepts a new record at its log end offset.
+fn probe(fixture: &Fixture, broker: &Broker) -> Result<(), String> {
+    let mut client = Connection::open(broker.address).map_err(|problem| fixture.with_log(&problem.to_string()))?;
+    for (partition, found) in &fixture.read_back {
+        let batch = payload::batch(PROBE_WRITER, 0, 1, None, Codec::None, 1_700_000_000_000);
         let offset = client.produce(&partition.topic, partition.index, batch, Acks::All);
-        match offset.map_err(|problem| scene.tell(&problem.to_string()))? {
+        match offset.map_err(|problem| fixture.with_log(&problem.to_string()))? {
             offset if offset == found.len() as i64 => {}
-            offset => return Err(scene.tell(&format!("{partition}: ended at {}, the next is {offset}", found.len()))),
+            offset => {
+                return Err(fixture.with_log(&format!("{partition}: ended at {}, the next is {offset}", found.len())));
+            }
         }
     }
     Ok(())
 }
 
-/// The image goes; what the broker made of it is kept beside its log.
-fn keep_data(scene: &Scene) {
-    let kept = scene.options.log.with_file_name("image");
+/// Copies the data directory next to the broker's log for debugging, before the image is unmounted.
+fn keep_data(fixture: &Fixture) {
+    let kept = fixture.options.log.with_file_name("image");
     let copied = std::process::Command::new("cp")
         .arg("-r")
-        .arg(&scene.options.data_dir)
+        .arg(&fixture.options.data_dir)
         .arg(&kept)
         .status();
     if !copied.is_ok_and(|status| status.success()) {
-        say(&format!(
+        print_status(&format!(
             "cannot copy {} to {}",
-            Path::display(&scene.options.data_dir),
+            Path::display(&fixture.options.data_dir),
             kept.display()
         ));
     }
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct Stats {
     images: u64,
     /// Images on which the broker did not start, or did not serve.
     refused: u64,
@@ -279,17 +287,17 @@ struct Tally {
     lost_writes: u64,
     torn_writes: u64,
     kept_records: u64,
-    lucky_records: u64,
+    optional_records: u64,
     lost_records: u64,
-    kept_others: u64,
+    kept_commits_and_topics: u64,
     lost_commits: u64,
     lost_topics: u64,
-    repeats: u64,
-    ring: RingUse,
+    resent_batches: u64,
+    ring: RingCoverage,
     restarts: Durations,
 }
 
-impl Tally {
+impl Stats {
     fn add(&mut self, totals: Totals) {
         self.load.acknowledged += totals.acknowledged;
         self.load.unknown += totals.unknown;
@@ -300,15 +308,15 @@ impl Tally {
     fn count(&mut self, report: &Report) {
         self.lost_records += report.lost_records;
         self.kept_records += report.kept_records;
-        self.lucky_records += report.lucky_records;
-        self.kept_others += report.kept_others;
+        self.optional_records += report.optional_records;
+        self.kept_commits_and_topics += report.kept_commits_and_topics;
         self.lost_commits += report.lost_commits.len() as u64;
         self.lost_topics += report.lost_topics.len() as u64;
-        self.repeats += report.repeats;
+        self.resent_batches += report.resent_batches;
     }
 }
 
-impl std::fmt::Display for Tally {
+impl std::fmt::Display for Stats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -325,12 +333,12 @@ impl std::fmt::Display for Tally {
             self.load.commits,
             self.load.topics,
             self.kept_records,
-            self.lucky_records,
-            self.kept_others,
+            self.optional_records,
+            self.kept_commits_and_topics,
             self.lost_records,
             self.lost_commits,
             self.lost_topics,
-            self.repeats,
+            self.resent_batches,
             self.ring,
             self.restarts
         )

@@ -1,4 +1,4 @@
-//! The binary's write-ahead ring, on a disk whose power is cut. Needs root and /dev/fuse.
+//! Power-cut tests of the write-ahead ring. Requires root and /dev/fuse.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crash_tests::client::{Acks, Connection, NewTopic};
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Scene;
+use crash_tests::scene::Fixture;
 use crash_tests::{binary, payload};
 use power_cut::{CutPoint, PowerCutDisk};
 use rand::RngExt;
@@ -17,55 +17,55 @@ use storage::compression::Codec;
 
 /// Small enough to be filled quickly on a recorded disk, and to wrap under load.
 pub(crate) const SMALL_RING: (&str, &str) = ("weir.log.ring.bytes", "1048576");
-/// What a start logs for each partition that the ring has brought back records of.
-const RESTORED: &str = "restored records from the write-ahead ring";
-/// How often a crash is aimed at a time when the ring is in use. A broker makes it only after some load, which takes most of a
-/// short run on a busy machine.
-pub(crate) const AIMED_AT_RING: f64 = 0.75;
-/// From this many crashes on, chance does not explain that half of them have met no ring.
-const ENOUGH_CRASHES: u64 = 50;
+/// Logged at startup for each partition with records restored from the ring.
+const RESTORED_MESSAGE: &str = "restored records from the write-ahead ring";
+/// Probability that a crash is timed to happen while the ring is in use. A broker creates the ring only after some
+/// load, which takes most of a short run on a busy machine.
+pub(crate) const RING_CRASH_PROBABILITY: f64 = 0.75;
+/// With fewer crashes, half of them could miss the ring by chance.
+const MIN_SAMPLE_SIZE: u64 = 50;
 
-/// How much a campaign has exercised the ring.
+/// How much a test run has exercised the ring.
 #[derive(Debug, Default)]
-pub(crate) struct RingUse {
+pub(crate) struct RingCoverage {
     crashes: u64,
     with_ring: u64,
     restoring_starts: usize,
     restored_logs: usize,
 }
 
-impl RingUse {
-    /// Counts what a crash has left of a broker.
+impl RingCoverage {
+    /// Counts a crash, and whether the data directory had a ring.
     pub(crate) fn count_crash(&mut self, data_dir: &Path) {
         self.crashes += 1;
         self.with_ring += u64::from(is_ring_listed(data_dir));
     }
 
-    /// Counts the starts in a broker's log.
+    /// Counts the starts in a broker's log that restored records from the ring.
     pub(crate) fn count_starts(&mut self, log: &Path) {
         let log = std::fs::read(log).unwrap();
         for start in String::from_utf8_lossy(&log).split("--- start") {
-            self.restoring_starts += usize::from(start.contains(RESTORED));
-            self.restored_logs += start.matches(RESTORED).count();
+            self.restoring_starts += usize::from(start.contains(RESTORED_MESSAGE));
+            self.restored_logs += start.matches(RESTORED_MESSAGE).count();
         }
     }
 
-    /// A long campaign has to meet the ring in most crashes.
+    /// In a long run, the ring must be in use at most crashes.
     pub(crate) fn assert_mostly_in_use(&self) {
         assert!(
-            self.crashes < ENOUGH_CRASHES || 2 * self.with_ring > self.crashes,
+            self.crashes < MIN_SAMPLE_SIZE || 2 * self.with_ring > self.crashes,
             "{self}: a broker makes no ring on tmpfs, so TMPDIR has to be on a disk"
         );
     }
 
-    /// And power cuts have to need it.
-    pub(crate) fn assert_needed(&self) {
+    /// In a long run of power cuts, recovery must also have restored records from the ring.
+    pub(crate) fn assert_used_in_recovery(&self) {
         self.assert_mostly_in_use();
-        assert!(self.crashes < ENOUGH_CRASHES || self.restored_logs > 0, "{self}");
+        assert!(self.crashes < MIN_SAMPLE_SIZE || self.restored_logs > 0, "{self}");
     }
 }
 
-impl std::fmt::Display for RingUse {
+impl std::fmt::Display for RingCoverage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -79,7 +79,7 @@ fn is_ring_listed(data_dir: &Path) -> bool {
     std::fs::read_to_string(data_dir.join("weir.meta")).is_ok_and(|meta| meta.contains("\nring="))
 }
 
-/// Waits until a broker under load has made its ring, or the time is over; whether it has.
+/// Waits until a broker under load has created its ring. Returns false on timeout.
 pub(crate) fn await_ring(data_dir: &Path, timeout: Duration) -> bool {
     let begun = Instant::now();
     while !is_ring_listed(data_dir) && begun.elapsed() < timeout {
@@ -88,9 +88,9 @@ pub(crate) fn await_ring(data_dir: &Path, timeout: Duration) -> bool {
     is_ring_listed(data_dir)
 }
 
-/// Any of `points`, most often one within the times `with_ring`.
+/// Picks a random cut point, usually from the ranges in `with_ring`.
 pub(crate) fn choose_cut(random: &mut StdRng, points: &[CutPoint], with_ring: &[Range<CutPoint>]) -> CutPoint {
-    let is_aimed = random.random_bool(AIMED_AT_RING);
+    let is_aimed = random.random_bool(RING_CRASH_PROBABILITY);
     let aimed = points
         .iter()
         .filter(|it| is_aimed && with_ring.iter().any(|time| time.contains(*it)));
@@ -103,7 +103,7 @@ fn produce(client: &mut Connection) -> i64 {
     client.produce("t", 0, batch, Acks::All).unwrap()
 }
 
-fn format_of(data_dir: &Path) -> String {
+fn format_version(data_dir: &Path) -> String {
     let meta = std::fs::read_to_string(data_dir.join("weir.meta")).unwrap();
     meta.lines().next().unwrap().to_owned()
 }
@@ -120,7 +120,7 @@ fn weir_log(subcommand: &str, path: &Path) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A dump of the ring names the topic, and each batch stands in the file where the dump says.
+/// Checks that a dump of the ring names the topic and gives the correct file position of each batch.
 fn check_dump(data_dir: &Path) {
     let ring = ring_file(data_dir).unwrap();
     let (dump, bytes) = (weir_log("dump", &ring), std::fs::read(&ring).unwrap());
@@ -135,11 +135,11 @@ fn check_dump(data_dir: &Path) {
 }
 
 #[test]
-fn records_that_only_the_ring_has_survive_a_power_cut_and_an_orderly_stop_leaves_no_ring() {
+fn ring_restores_records_after_power_cut_and_is_removed_on_clean_shutdown() {
     let disk = PowerCutDisk::with_options(1 << 30, &std::env::temp_dir(), "").unwrap();
     let data_dir = disk.mount_point().join("data");
-    let mut scene = Scene::new(Some(&data_dir), &[SMALL_RING], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
+    let mut fixture = Fixture::new(Some(&data_dir), &[SMALL_RING], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     let topic = NewTopic {
         name: "t",
@@ -148,34 +148,34 @@ fn records_that_only_the_ring_has_survive_a_power_cut_and_an_orderly_stop_leaves
     };
     client.create_topic(&topic).unwrap();
     let begun = Instant::now();
-    while format_of(&data_dir) != "format=1001" {
+    while format_version(&data_dir) != "format=1001" {
         assert!(begun.elapsed() < Duration::from_secs(120), "no ring is made");
         produce(&mut client);
     }
-    // A cut just after a drain would find nothing to restore.
+    // Use several cuts, because one just after the ring was drained has nothing to restore.
     let cut = |_| ((0..20).map(|_| produce(&mut client)).max().unwrap(), disk.now());
     let cuts: Vec<_> = (0..4).map(cut).collect();
-    broker.stop(&scene.options).unwrap();
+    broker.stop(&fixture.options).unwrap();
     assert_eq!(
-        (format_of(&data_dir).as_str(), ring_file(&data_dir)),
+        (format_version(&data_dir).as_str(), ring_file(&data_dir)),
         ("format=1", None)
     );
 
     let mut is_announced = false;
     for (last_offset, cut) in cuts {
         let image = disk.image(cut, 1).unwrap();
-        scene.options.data_dir = image.mount_point().join("data");
-        scene.options.reboot().unwrap();
-        if weir_log("verify", &scene.options.data_dir).contains("the next start restores them") {
+        fixture.options.data_dir = image.mount_point().join("data");
+        fixture.options.reboot().unwrap();
+        if weir_log("verify", &fixture.options.data_dir).contains("the next start restores them") {
             is_announced = true;
-            check_dump(&scene.options.data_dir);
+            check_dump(&fixture.options.data_dir);
         }
-        let broker = scene.start().unwrap();
-        assert_eq!(ring_file(&scene.options.data_dir), None);
+        let broker = fixture.start().unwrap();
+        assert_eq!(ring_file(&fixture.options.data_dir), None);
         assert_eq!(produce(&mut Connection::open(broker.address).unwrap()), last_offset + 1);
         broker.kill();
         image.unmount().unwrap();
     }
-    let log = std::fs::read_to_string(&scene.options.log).unwrap();
-    assert!(is_announced && log.contains(RESTORED), "{log}");
+    let log = std::fs::read_to_string(&fixture.options.log).unwrap();
+    assert!(is_announced && log.contains(RESTORED_MESSAGE), "{log}");
 }

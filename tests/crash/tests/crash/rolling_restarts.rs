@@ -1,4 +1,4 @@
-//! Brokers that are restarted one after the other: two that keep serving, and three that rotate their secret.
+//! Rolling restarts: availability with two brokers, and cluster secret rotation with three.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -94,32 +94,32 @@ fn http(cluster: &Cluster, node: i32, request: &str, body: &str) -> Result<Strin
 }
 
 /// Uses a topic, a group, a transaction and a table through one broker.
-fn use_everything(cluster: &Cluster, node: i32, round: u64) -> i64 {
-    let offset = cluster.await_that("a record is written", || produce(cluster, "t", 0, round));
-    cluster.await_that("a new producer gets an id", || {
+fn exercise_all_apis(cluster: &Cluster, node: i32, round: u64) -> i64 {
+    let offset = cluster.wait_until("a record is written", || produce(cluster, "t", 0, round));
+    cluster.wait_until("a new producer gets an id", || {
         cluster.connect(node).init_producer_id().map_err(|it| it.to_string())
     });
     let reset = ["group", "reset", "readers", "--topic", "t", "--to-latest", "--execute"];
-    cluster.await_that("a group commits", || cluster.tool(node, &reset));
-    cluster.await_that("a transaction commits", || {
+    cluster.wait_until("a group commits", || cluster.run_cli(node, &reset));
+    cluster.wait_until("a transaction commits", || {
         transact(cluster, node, &format!("id-{round}"))
     });
     let row = format!("/kv/rows/{round}");
-    cluster.await_that("a row is written", || http(cluster, node, &format!("PUT {row}"), "{}"));
+    cluster.wait_until("a row is written", || http(cluster, node, &format!("PUT {row}"), "{}"));
     for earlier in 0..=round {
-        cluster.await_that("a row is read", || {
+        cluster.wait_until("a row is read", || {
             http(cluster, node, &format!("GET /kv/rows/{earlier}"), "")
         });
     }
     offset
 }
 
-/// Waits until `cluster status` lists nothing that holds a node back.
-fn await_safe(cluster: &Cluster) {
-    cluster.await_whole();
+/// Waits until `cluster status` reports that every node is safe to stop.
+fn await_safe_to_stop(cluster: &Cluster) {
+    cluster.await_healthy();
     for node in cluster.running() {
-        cluster.await_that("all replicas vote", || {
-            let status = cluster.tool(node, &["cluster", "status"])?;
+        cluster.wait_until("all replicas vote", || {
+            let status = cluster.run_cli(node, &["cluster", "status"])?;
             (!status.contains("no: ")).then_some(()).ok_or(status)
         });
     }
@@ -128,39 +128,39 @@ fn await_safe(cluster: &Cluster) {
 #[test]
 fn two_brokers_keep_serving_during_a_rolling_restart() {
     let mut cluster = Cluster::start(2, two_replicas);
-    create_topic(cluster.any(), "t", (2, 2), &[]);
-    create_topic(cluster.any(), "strict", (1, 2), &[("min.insync.replicas", "2")]);
+    create_topic(cluster.any_addr(), "t", (2, 2), &[]);
+    create_topic(cluster.any_addr(), "strict", (1, 2), &[("min.insync.replicas", "2")]);
     create_topic(
-        cluster.any(),
+        cluster.any_addr(),
         "rows",
         (1, 2),
         &[("cleanup.policy", "compact"), ("kv.enable", "true")],
     );
-    let mut offsets = vec![use_everything(&cluster, 2, 0)];
+    let mut offsets = vec![exercise_all_apis(&cluster, 2, 0)];
     // Node 1 is the only controller.
     for (stopped, other) in [(1, 2), (2, 1)] {
-        await_safe(&cluster);
-        cluster.end(stopped);
-        offsets.push(use_everything(&cluster, other, offsets.len() as u64));
-        let refusal = cluster.await_that("min.insync.replicas refuses", || {
+        await_safe_to_stop(&cluster);
+        cluster.stop_node(stopped);
+        offsets.push(exercise_all_apis(&cluster, other, offsets.len() as u64));
+        let refusal = cluster.wait_until("min.insync.replicas refuses", || {
             let error = produce(&cluster, "strict", 0, 0).expect_err("one replica acknowledged it");
             let is_refused = error.contains(&format!("code: {}", ResponseError::NotEnoughReplicas.code()));
             if !is_refused {
                 return Err(error);
             }
             cluster
-                .tool(other, &["cluster", "status", "--spare", &other.to_string()])
+                .run_cli(other, &["cluster", "status", "--spare", &other.to_string()])
                 .err()
                 .ok_or(error)
         });
         assert!(refusal.contains("has the only replica that can lead"), "{refusal}");
         cluster.restart(stopped);
     }
-    await_safe(&cluster);
-    cluster.await_that("both replicas acknowledge", || produce(&cluster, "strict", 0, 1));
-    // Each broker now has what was written without it.
-    cluster.end(1);
-    let fetched = cluster.await_that("the records are read", || {
+    await_safe_to_stop(&cluster);
+    cluster.wait_until("both replicas acknowledge", || produce(&cluster, "strict", 0, 1));
+    // Each broker has now caught up on the records written while it was down.
+    cluster.stop_node(1);
+    let fetched = cluster.wait_until("the records are read", || {
         cluster.connect(2).fetch("t", 0, 0, 100).map_err(|it| it.to_string())
     });
     let records: Vec<_> = fetched.batches.iter().flat_map(|batch| &batch.records).collect();
@@ -175,37 +175,41 @@ fn two_brokers_keep_serving_during_a_rolling_restart() {
 }
 
 #[test]
-fn the_secret_is_rotated_node_by_node_and_min_insync_replicas_holds_a_node_back() {
-    const NEW: &str = "the next secret of these brokers";
+fn rolling_restart_rotates_secret_and_stop_check_respects_min_isr() {
+    const NEW_SECRET: &str = "the next secret of these brokers";
     let mut cluster = Cluster::start(3, |_| Vec::new());
-    create_topic(cluster.any(), "t", (1, 3), &[("min.insync.replicas", "3")]);
-    cluster.await_whole();
-    let refusal = cluster.tool(1, &["cluster", "status", "--spare", "2"]).unwrap_err();
+    create_topic(cluster.any_addr(), "t", (1, 3), &[("min.insync.replicas", "3")]);
+    cluster.await_healthy();
+    let refusal = cluster.run_cli(1, &["cluster", "status", "--spare", "2"]).unwrap_err();
     assert!(
         refusal.contains("node 2 is needed for min.insync.replicas of t-0"),
         "{refusal}"
     );
 
-    // A node reads the files when it starts.
+    // Nodes read the secret files at startup.
     let (file, second) = (cluster.dir().join("secret"), cluster.dir().join("secret.accepted"));
-    for (current, accepted) in [(SECRET, Some(NEW)), (NEW, Some(SECRET)), (NEW, None)] {
+    for (current, accepted) in [
+        (SECRET, Some(NEW_SECRET)),
+        (NEW_SECRET, Some(SECRET)),
+        (NEW_SECRET, None),
+    ] {
         std::fs::write(&file, current).unwrap();
         match accepted {
             Some(accepted) => std::fs::write(&second, accepted).unwrap(),
             None => std::fs::remove_file(&second).unwrap(),
         }
         for node in 1..=3 {
-            cluster.end(node);
+            cluster.stop_node(node);
             cluster.restart(node);
-            cluster.await_that("all three replicas acknowledge", || produce(&cluster, "t", 0, 0));
+            cluster.wait_until("all three replicas acknowledge", || produce(&cluster, "t", 0, 0));
         }
     }
 
-    cluster.end(3);
+    cluster.stop_node(3);
     std::fs::write(&file, SECRET).unwrap();
     let starting = cluster.launch(3);
     let options = cluster.options(3).clone();
-    cluster.await_that("the old secret is refused", || {
+    cluster.wait_until("the old secret is refused", || {
         let log = options.log_tail();
         log.contains("does not know this cluster's secret")
             .then_some(())

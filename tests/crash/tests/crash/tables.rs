@@ -1,7 +1,7 @@
-//! A broker killed under writers of all its doors: rows over HTTP, transactions over two tables, Redis' protocol, a Kafka producer.
-//! What was answered is there, nothing is there twice or by half.
+//! Kills a broker while tables are written over HTTP, in two-table transactions, over Redis and by a Kafka producer.
+//! Acknowledged writes must survive, and transactions must be atomic.
 //!
-//! `WEIR_TABLE_KILLS` says how often (8).
+//! `WEIR_TABLE_KILLS` sets the number of kills (default 8).
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,67 +10,72 @@ use std::time::Duration;
 
 use crash_tests::client::{Acks, Connection};
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Scene;
-use crash_tests::summary::{from_env, say};
+use crash_tests::scene::Fixture;
+use crash_tests::summary::{from_env, print_status};
 use rand::RngExt;
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
 const TABLE: &str = "counts";
-const OTHER: &str = "others";
-const DOORS: [Door; 4] = [Door::Http, Door::Transaction, Door::Redis, Door::Kafka];
+const OTHER_TABLE: &str = "others";
+const WRITE_PATHS: [WritePath; 4] = [
+    WritePath::Http,
+    WritePath::Transaction,
+    WritePath::Redis,
+    WritePath::Kafka,
+];
 
-/// How somebody writes, which is also the key of his row.
+/// How a client writes. The variant's name is also the key of its row.
 #[derive(Debug, Clone, Copy)]
-enum Door {
+enum WritePath {
     Http,
-    /// The row and its namesake in another table.
+    /// Writes the same key in both tables.
     Transaction,
     Redis,
     Kafka,
 }
 
-impl Door {
+impl WritePath {
     fn key(self) -> String {
         format!("{self:?}")
     }
 
     fn open(self, address: SocketAddr) -> io::Result<Writer> {
         Ok(match self {
-            Door::Http | Door::Transaction => Writer::Http(self, connect(address)?),
-            Door::Redis => {
+            WritePath::Http | WritePath::Transaction => Writer::Http(self, connect(address)?),
+            WritePath::Redis => {
                 let mut stream = connect(address)?;
                 redis(&mut stream, &["SELECT", TABLE])?;
                 Writer::Redis(stream)
             }
-            Door::Kafka => Writer::Kafka(Box::new(Connection::open(address).map_err(io::Error::other)?)),
+            WritePath::Kafka => Writer::Kafka(Box::new(Connection::open(address).map_err(io::Error::other)?)),
         })
     }
 }
 
 enum Writer {
-    Http(Door, TcpStream),
+    Http(WritePath, TcpStream),
     Redis(TcpStream),
     Kafka(Box<Connection>),
 }
 
 impl Writer {
-    /// Writes a number into his row, and waits for the answer.
+    /// Writes `number` to this writer's row and waits for the acknowledgement.
     fn write(&mut self, number: u64) -> io::Result<()> {
         let value = format!("{{\"n\":{number}}}");
         match self {
-            Writer::Http(door @ Door::Transaction, stream) => {
-                let put = |topic| format!(r#"{{"topic":"{topic}","key":"{}","put":{value}}}"#, door.key());
-                let body = format!(r#"{{"writes":[{},{}]}}"#, put(TABLE), put(OTHER));
+            Writer::Http(path @ WritePath::Transaction, stream) => {
+                let put = |topic| format!(r#"{{"topic":"{topic}","key":"{}","put":{value}}}"#, path.key());
+                let body = format!(r#"{{"writes":[{},{}]}}"#, put(TABLE), put(OTHER_TABLE));
                 http(stream, "POST /kv", &body).map(drop)
             }
-            Writer::Http(door, stream) => http(stream, &format!("PUT /kv/{TABLE}/{}", door.key()), &value).map(drop),
-            Writer::Redis(stream) => redis(stream, &["SET", &Door::Redis.key(), &value]),
+            Writer::Http(path, stream) => http(stream, &format!("PUT /kv/{TABLE}/{}", path.key()), &value).map(drop),
+            Writer::Redis(stream) => redis(stream, &["SET", &WritePath::Redis.key(), &value]),
             Writer::Kafka(connection) => {
                 let mut batch = BatchBuilder::new(Codec::None);
                 batch.push(
                     1_790_000_000_000,
-                    Some(Door::Kafka.key().as_bytes()),
+                    Some(WritePath::Kafka.key().as_bytes()),
                     Some(value.as_bytes()),
                     &[],
                 );
@@ -87,7 +92,7 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// The body of an answer, whose last line it is.
+/// Sends a request and returns the full response, which must have status 200 and a JSON body.
 fn http(stream: &mut TcpStream, request: &str, body: &str) -> io::Result<String> {
     let length = body.len();
     let request = format!("{request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}");
@@ -105,7 +110,7 @@ fn http(stream: &mut TcpStream, request: &str, body: &str) -> io::Result<String>
     Ok(answer)
 }
 
-/// Has a command done that is answered with OK.
+/// Runs a Redis command and expects `+OK`.
 fn redis(stream: &mut TcpStream, words: &[&str]) -> io::Result<()> {
     let mut command = format!("*{}\r\n", words.len());
     words
@@ -118,9 +123,9 @@ fn redis(stream: &mut TcpStream, words: &[&str]) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes ever higher numbers until the broker is gone: the last one that was answered, and the last that was sent.
-fn count(door: Door, address: SocketAddr, from: u64) -> (u64, u64) {
-    let Ok(mut writer) = door.open(address) else {
+/// Writes increasing numbers until the broker dies. Returns the last acknowledged and the last sent.
+fn write_until_killed(path: WritePath, address: SocketAddr, from: u64) -> (u64, u64) {
+    let Ok(mut writer) = path.open(address) else {
         return (from, from);
     };
     for number in from + 1.. {
@@ -131,10 +136,10 @@ fn count(door: Door, address: SocketAddr, from: u64) -> (u64, u64) {
     unreachable!("numbers do not end")
 }
 
-fn row(address: SocketAddr, table: &str, door: Door) -> u64 {
+fn read_row(address: SocketAddr, table: &str, path: WritePath) -> u64 {
     let answer = http(
         &mut connect(address).unwrap(),
-        &format!("GET /kv/{table}/{}", door.key()),
+        &format!("GET /kv/{table}/{}", path.key()),
         "",
     )
     .unwrap();
@@ -143,26 +148,26 @@ fn row(address: SocketAddr, table: &str, door: Door) -> u64 {
 }
 
 #[test]
-fn what_any_door_has_answered_is_there_after_kills() {
+fn acknowledged_table_writes_survive_kills_on_every_protocol() {
     let kills: u64 = from_env("WEIR_TABLE_KILLS", 8);
-    let mut scene = Scene::new(None, &[], Ledger::default()).unwrap();
-    let mut broker = scene.start().unwrap();
-    for (table, door) in [TABLE, OTHER]
+    let mut fixture = Fixture::new(None, &[], Ledger::default()).unwrap();
+    let mut broker = fixture.start().unwrap();
+    for (table, path) in [TABLE, OTHER_TABLE]
         .into_iter()
-        .flat_map(|table| DOORS.map(|door| (table, door)))
+        .flat_map(|table| WRITE_PATHS.map(|path| (table, path)))
     {
         let mut stream = connect(broker.address).unwrap();
-        http(&mut stream, &format!("PUT /kv/{table}/{}", door.key()), r#"{"n":0}"#).unwrap();
+        http(&mut stream, &format!("PUT /kv/{table}/{}", path.key()), r#"{"n":0}"#).unwrap();
     }
-    let mut numbers = [0; DOORS.len()];
+    let mut numbers = [0; WRITE_PATHS.len()];
     for kill in 0..kills {
         let address = broker.address;
         let lasting = Duration::from_millis(rand::rng().random_range(20..400));
         let counted = thread::scope(|scope| {
-            let writers: Vec<_> = DOORS
+            let writers: Vec<_> = WRITE_PATHS
                 .into_iter()
                 .zip(numbers)
-                .map(|(door, from)| scope.spawn(move || count(door, address, from)))
+                .map(|(path, from)| scope.spawn(move || write_until_killed(path, address, from)))
                 .collect();
             thread::sleep(lasting);
             broker.kill();
@@ -171,24 +176,24 @@ fn what_any_door_has_answered_is_there_after_kills() {
                 .map(|writer| writer.join().unwrap())
                 .collect::<Vec<_>>()
         });
-        broker = scene.start().unwrap();
-        for ((door, number), (answered, sent)) in DOORS.into_iter().zip(&mut numbers).zip(counted) {
-            *number = row(broker.address, TABLE, door);
+        broker = fixture.start().unwrap();
+        for ((path, number), (answered, sent)) in WRITE_PATHS.into_iter().zip(&mut numbers).zip(counted) {
+            *number = read_row(broker.address, TABLE, path);
             assert!(
                 (answered..=sent).contains(number),
-                "{door:?} has {number} after kill {kill}: {answered} was answered, {sent} sent\n{}",
-                scene.keep()
+                "{path:?} has {number} after kill {kill}: {answered} was answered, {sent} sent\n{}",
+                fixture.keep_files()
             );
         }
-        let other = row(broker.address, OTHER, Door::Transaction);
+        let other = read_row(broker.address, OTHER_TABLE, WritePath::Transaction);
         assert_eq!(
             other,
             numbers[1],
             "half a transaction after kill {kill}\n{}",
-            scene.keep()
+            fixture.keep_files()
         );
     }
-    say(&format!("tables: {kills} kills, {numbers:?} writes of {DOORS:?}"));
+    print_status(&format!("tables: {kills} kills, {numbers:?} writes of {WRITE_PATHS:?}"));
     assert!(numbers.iter().all(|number| *number > 0), "{numbers:?}");
-    broker.stop(&scene.options).unwrap();
+    broker.stop(&fixture.options).unwrap();
 }

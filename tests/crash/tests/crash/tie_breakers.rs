@@ -17,7 +17,7 @@ const TOPIC: &str = "pairs";
 const PARTITIONS: [i32; 3] = [0, 1, 2];
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
-fn pairs(id: i32) -> Vec<Setting> {
+fn two_replica_settings(id: i32) -> Vec<Setting> {
     let settings = [
         ("offsets.topic.replication.factor", "2"),
         ("offsets.topic.num.partitions", "3"),
@@ -39,7 +39,7 @@ fn call<R: kafka_protocol::protocol::Request>(
     request: &R,
     code: impl Fn(&R::Response) -> i16,
 ) -> Result<R::Response, String> {
-    let response = brokers.ask_until(|it| it.call(request), |response| code(response) == 0);
+    let response = brokers.call_until(|it| it.call(request), |response| code(response) == 0);
     let response = response.map_err(|error| error.to_string())?;
     match code(&response) {
         0 => Ok(response),
@@ -81,7 +81,7 @@ fn transact(brokers: &mut Brokers, id: &'static str, partition: i32) -> Result<(
 }
 
 /// Writes to every partition of the topic, and of both coordinators' topics. Returns the offsets of the plain records.
-fn use_everything(cluster: &Cluster, round: u64) -> [i64; 3] {
+fn exercise_all_apis(cluster: &Cluster, round: u64) -> [i64; 3] {
     let mut brokers = cluster.connect_all();
     // These names hash to different partitions.
     [("a", 0), ("b", 1), ("c", 2)].map(|(name, partition)| {
@@ -89,18 +89,18 @@ fn use_everything(cluster: &Cluster, round: u64) -> [i64; 3] {
             offset: round as i64,
             metadata: String::new(),
         };
-        brokers.ask(|it| it.find_coordinator(name)).unwrap();
-        let before = brokers.ask(|it| it.committed(name, TOPIC, &[partition])).unwrap();
+        brokers.call(|it| it.find_coordinator(name)).unwrap();
+        let before = brokers.call(|it| it.committed(name, TOPIC, &[partition])).unwrap();
         assert_eq!(before[0].offset, committed.offset - 1);
         brokers
-            .ask(|it| it.commit(name, TOPIC, &[partition], &committed))
+            .call(|it| it.commit(name, TOPIC, &[partition], &committed))
             .unwrap();
-        cluster.await_that("a transaction commits", || transact(&mut brokers, name, partition));
-        brokers.ask(|it| produce(it, TOPIC, partition, round)).unwrap()
+        cluster.wait_until("a transaction commits", || transact(&mut brokers, name, partition));
+        brokers.call(|it| produce(it, TOPIC, partition, round)).unwrap()
     })
 }
 
-fn assert_two_replicas_with_the_leader(cluster: &Cluster) {
+fn assert_tie_breakers_hidden(cluster: &Cluster) {
     for id in cluster.running() {
         let metadata = cluster.connect(id).call(&MetadataRequest::default().with_topics(None));
         for it in metadata.unwrap().topics.iter().flat_map(|topic| &topic.partitions) {
@@ -111,37 +111,37 @@ fn assert_two_replicas_with_the_leader(cluster: &Cluster) {
     }
 }
 
-fn json(cluster: &Cluster, command: &str) -> String {
+fn cli_json(cluster: &Cluster, command: &str) -> String {
     let arguments: Vec<&str> = command.split(' ').chain(["--output", "json"]).collect();
-    let output = cluster.tool(cluster.running()[0], &arguments);
+    let output = cluster.run_cli(cluster.running()[0], &arguments);
     output.unwrap().split_whitespace().collect()
 }
 
 #[test]
 fn producers_groups_and_transactions_survive_the_loss_of_each_broker() {
-    let mut cluster = Cluster::start(3, pairs);
-    create_topic(cluster.any(), TOPIC, (3, 2), &[("min.insync.replicas", "3")]);
-    let mut written = vec![use_everything(&cluster, 0)];
+    let mut cluster = Cluster::start(3, two_replica_settings);
+    create_topic(cluster.any_addr(), TOPIC, (3, 2), &[("min.insync.replicas", "3")]);
+    let mut written = vec![exercise_all_apis(&cluster, 0)];
     let all = [true, false]
         .into_iter()
         .flat_map(|is_killed| [1, 2, 3].map(|id| (id, is_killed)));
     let is_full = std::env::var("WEIR_TEST_SIZE").is_ok_and(|size| size == "full");
     for (id, is_killed) in all.step_by(if is_full { 1 } else { 4 }) {
-        cluster.await_whole();
+        cluster.await_healthy();
         match is_killed {
             true => cluster.kill(id),
-            false => cluster.end(id),
+            false => cluster.stop_node(id),
         }
-        assert_two_replicas_with_the_leader(&cluster);
-        written.push(use_everything(&cluster, written.len() as u64));
-        assert_two_replicas_with_the_leader(&cluster);
+        assert_tie_breakers_hidden(&cluster);
+        written.push(exercise_all_apis(&cluster, written.len() as u64));
+        assert_tie_breakers_hidden(&cluster);
         cluster.restart(id);
     }
 
     let mut brokers = cluster.connect_all();
     for (offsets, round) in written.iter().zip(0..) {
         for (partition, offset) in PARTITIONS.into_iter().zip(*offsets) {
-            let fetched = brokers.ask_until(
+            let fetched = brokers.call_until(
                 |it| it.fetch(TOPIC, partition, offset, 100),
                 |it| !it.batches.is_empty(),
             );
@@ -151,12 +151,12 @@ fn producers_groups_and_transactions_survive_the_loss_of_each_broker() {
             );
         }
     }
-    cluster.await_that("every transaction is visible", || {
-        let records = cluster.tool(1, &["consume", TOPIC, "--exit"])?;
+    cluster.wait_until("every transaction is visible", || {
+        let records = cluster.run_cli(1, &["consume", TOPIC, "--exit"])?;
         let count = records.lines().filter(|line| *line == "committed").count();
         (count == 3 * written.len()).then_some(()).ok_or(records)
     });
-    cluster.await_that(
+    cluster.wait_until(
         "only listed replicas are in log directories, so no tie-breaker leads",
         || {
             let request = DescribeLogDirsRequest::default().with_topics(None);
@@ -170,67 +170,67 @@ fn producers_groups_and_transactions_survive_the_loss_of_each_broker() {
 
 #[test]
 fn commands_remove_and_add_tie_breakers() {
-    let cluster = Cluster::start(3, pairs);
-    create_topic(cluster.any(), TOPIC, (3, 2), &[]);
-    use_everything(&cluster, 0);
+    let cluster = Cluster::start(3, two_replica_settings);
+    create_topic(cluster.any_addr(), TOPIC, (3, 2), &[]);
+    exercise_all_apis(&cluster, 0);
     let tie_breakers = |topic: &str| {
-        json(&cluster, &format!("topic describe {topic}"))
+        cli_json(&cluster, &format!("topic describe {topic}"))
             .matches(r#""tie_breaker":{"#)
             .count()
     };
     assert_eq!(tie_breakers(TOPIC), 3);
 
-    json(&cluster, "cluster drain 3");
-    cluster.await_that("the drained node holds nothing", || {
-        let status = json(&cluster, "cluster status");
+    cli_json(&cluster, "cluster drain 3");
+    cluster.wait_until("the drained node holds nothing", || {
+        let status = cli_json(&cluster, "cluster status");
         (status.contains(r#""replicas":0"#) && tie_breakers(TOPIC) == 0)
             .then_some(())
             .ok_or(status)
     });
     let refusal = cluster
-        .tool(1, &["cluster", "replicate", "--tie-breakers"])
+        .run_cli(1, &["cluster", "replicate", "--tie-breakers"])
         .unwrap_err();
     assert!(refusal.contains("no third broker"), "{refusal}");
-    json(&cluster, "cluster drain 3 --undo");
-    cluster.await_that("internal topics get theirs", || {
+    cli_json(&cluster, "cluster drain 3 --undo");
+    cluster.wait_until("internal topics get theirs", || {
         let count = tie_breakers("__consumer_offsets");
         (count == 3).then_some(()).ok_or(count.to_string())
     });
     let health = || {
         cluster
-            .tool(1, &["cluster", "health"])
+            .run_cli(1, &["cluster", "health"])
             .unwrap_or_else(|problems| problems)
     };
-    cluster.await_that("health names the command", || {
+    cluster.wait_until("health names the command", || {
         let report = health();
         report.contains("--tie-breakers").then_some(()).ok_or(report)
     });
 
-    let plan = json(&cluster, "cluster replicate --tie-breakers --dry-run");
+    let plan = cli_json(&cluster, "cluster replicate --tie-breakers --dry-run");
     assert!(
         plan.contains(r#""partitions":3"#) && !plan.contains(r#""bytes":0"#),
         "{plan}"
     );
     assert_eq!(tie_breakers(TOPIC), 0);
-    json(&cluster, "cluster replicate --tie-breakers");
+    cli_json(&cluster, "cluster replicate --tie-breakers");
     assert_eq!(tie_breakers(TOPIC), 3);
-    assert_two_replicas_with_the_leader(&cluster);
-    use_everything(&cluster, 1);
+    assert_tie_breakers_hidden(&cluster);
+    exercise_all_apis(&cluster, 1);
     cluster.stop();
 }
 
 #[test]
-fn in_two_racks_min_insync_replicas_requires_both() {
+fn min_insync_replicas_2_requires_both_racks() {
     let rack = |id| vec![("broker.rack", if id == 2 { "b" } else { "a" }.to_owned())];
     let mut cluster = Cluster::start(3, rack);
     for (topic, min) in [("strict", "2"), ("lenient", "1")] {
-        create_topic(cluster.any(), topic, (1, 2), &[("min.insync.replicas", min)]);
-        cluster.connect_all().ask(|it| produce(it, topic, 0, 0)).unwrap();
+        create_topic(cluster.any_addr(), topic, (1, 2), &[("min.insync.replicas", min)]);
+        cluster.connect_all().call(|it| produce(it, topic, 0, 0)).unwrap();
     }
-    cluster.await_whole();
+    cluster.await_healthy();
     cluster.kill(2);
-    cluster.connect_all().ask(|it| produce(it, "lenient", 0, 1)).unwrap();
-    cluster.await_that("a write to one rack is refused", || {
+    cluster.connect_all().call(|it| produce(it, "lenient", 0, 1)).unwrap();
+    cluster.wait_until("a write to one rack is refused", || {
         let results = [1, 3].map(|id| produce(&mut cluster.connect(id), "strict", 0, 1));
         assert!(results.iter().all(Result::is_err), "{results:?}");
         let is_refused = |it: &_| {

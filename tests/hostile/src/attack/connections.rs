@@ -1,4 +1,4 @@
-//! Connections and nothing else.
+//! Connection floods.
 
 use std::io;
 use std::time::Duration;
@@ -7,29 +7,28 @@ use kafka_protocol::messages::ApiKey;
 
 use super::Target;
 
-/// Connections that a thread holds.
-const IDLE: usize = 1_500;
+const CONNECTIONS_PER_THREAD: usize = 1_500;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Opened and closed at once, some with a request under way.
+/// Opens connections and closes them immediately, half of them with a request in flight.
 pub(super) fn open_and_close(target: &Target<'_>) -> io::Result<()> {
     for number in 0..100 {
         let mut client = target.open()?;
         if number % 2 == 0 {
             client.request(ApiKey::ApiVersions, 0, &[])?;
         }
-        if !target.goes_on() {
+        if !target.is_running() {
             break;
         }
     }
     Ok(())
 }
 
-/// Opened and kept.
+/// Opens connections and leaves them idle.
 pub(super) fn idle(target: &Target<'_>) -> io::Result<()> {
     let mut held = Vec::new();
-    while target.goes_on() {
-        if held.len() < IDLE {
+    while target.is_running() {
+        if held.len() < CONNECTIONS_PER_THREAD {
             held.push(target.open()?);
         } else {
             std::thread::sleep(PAUSE);

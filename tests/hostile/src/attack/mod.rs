@@ -1,4 +1,4 @@
-//! What attackers do. Their connections come from 127.0.0.2 and up, good clients' from 127.0.0.1.
+//! Abusive client workloads. They connect from 127.0.0.2 and up, and well-behaved clients from 127.0.0.1.
 
 mod connections;
 mod counts;
@@ -16,38 +16,35 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::raw::Raw;
+use crate::raw::RawClient;
 
-/// One kind of attack.
 #[derive(Debug, Clone, Copy)]
 pub struct Attack {
-    /// What it is called.
     pub name: &'static str,
-    /// Threads that do it.
     pub threads: u8,
-    /// What each does, again and again; an error is its connection's end.
-    once: fn(&Target<'_>) -> io::Result<()>,
-    /// Limits of which one at least is reached.
-    pub reaches: &'static [&'static str],
+    /// Each thread calls this in a loop. An error means that its connection was closed.
+    step: fn(&Target<'_>) -> io::Result<()>,
+    /// The attack must trigger at least one of these broker limits.
+    pub expected_limits: &'static [&'static str],
 }
 
-/// All of them.
+/// The attacks on a plaintext listener without authentication.
 pub const ATTACKS: &[Attack] = &[
-    attack("array counts", 3, counts::everywhere, &[]),
+    attack("array counts", 3, counts::huge_counts, &[]),
     attack(
         "declared sizes",
         4,
         sizes::declared,
         &["socket.request.max.bytes", "weir.max.request.bytes"],
     ),
-    attack("half frames", 4, sizes::halves, &[]),
+    attack("half frames", 4, sizes::partial_frames, &[]),
     attack("slow frames", 4, sizes::slow, &[]),
     attack("malformed frames", 4, sizes::malformed, &[]),
     attack("slow readers", 4, reading::slow_fetches, &[]),
     attack(
         "no reading",
         4,
-        reading::never,
+        reading::never_read,
         &[
             "weir.max.pipelined.requests",
             "weir.max.connection.response.bytes",
@@ -78,10 +75,10 @@ pub const ATTACKS: &[Attack] = &[
         &["weir.max.group.memory.bytes", "weir.max.member.metadata.bytes"],
     ),
     attack("commits", 4, state::commits, &[]),
-    attack("names", 4, state::names, &[]),
+    attack("names", 4, state::many_names, &[]),
     attack("empty names", 4, state::empty_names, &["fixed.request.fields"]),
     attack("group names", 4, state::group_names, &[]),
-    attack("names at partitions", 4, state::names_at_partitions, &[]),
+    attack("names at partitions", 4, state::long_name_many_partitions, &[]),
     attack(
         "subscriptions",
         2,
@@ -95,98 +92,106 @@ pub const ATTACKS: &[Attack] = &[
     attack("idle connections", 4, connections::idle, &[]),
 ];
 
-/// Those of who does not log in, each with whether it is for a listener with TLS. Both have SASL.
-pub const OF_STRANGERS: &[(Attack, bool)] = &[
+/// Attacks on a SASL listener before authentication. The flag says whether the listener uses TLS.
+pub const UNAUTHENTICATED_ATTACKS: &[(Attack, bool)] = &[
     (attack("silence", 4, strangers::silent, &["weir.max.handshakes"]), true),
     (attack("hellos of TLS", 4, strangers::hellos, &[]), true),
     (
-        attack("endless hellos", 4, strangers::endless_hellos, &["weir.max.handshakes"]),
+        attack(
+            "endless hellos",
+            4,
+            strangers::incomplete_hellos,
+            &["weir.max.handshakes"],
+        ),
         true,
     ),
-    (attack("noise", 4, strangers::noise, &[]), true),
-    (attack("array counts", 3, counts::everywhere, &[]), false),
+    (attack("noise", 4, strangers::corrupt_hellos, &[]), true),
+    (attack("array counts", 3, counts::huge_counts, &[]), false),
     (
         attack("declared sizes", 4, sizes::declared, &["sasl.server.max.receive.size"]),
         false,
     ),
     (
-        attack("half logins", 4, strangers::half_logins, &["weir.max.handshakes"]),
+        attack("half logins", 4, strangers::incomplete_logins, &["weir.max.handshakes"]),
         false,
     ),
-    (attack("guessing", 4, strangers::guesses, &[]), false),
-    (attack("guessing at doors", 4, strangers::guesses_at_doors, &[]), false),
+    (attack("guessing", 4, strangers::wrong_sasl_passwords, &[]), false),
+    (
+        attack("guessing at doors", 4, strangers::wrong_gateway_passwords, &[]),
+        false,
+    ),
 ];
 
 const fn attack(
     name: &'static str,
     threads: u8,
-    once: fn(&Target<'_>) -> io::Result<()>,
-    reaches: &'static [&'static str],
+    step: fn(&Target<'_>) -> io::Result<()>,
+    expected_limits: &'static [&'static str],
 ) -> Attack {
     Attack {
         name,
         threads,
-        once,
-        reaches,
+        step,
+        expected_limits,
     }
 }
 
-/// Whom a thread attacks.
+/// The broker under test, and the state of one attacking thread.
 pub struct Target<'a> {
     address: SocketAddr,
-    /// The last number of the thread's address.
+    /// The last octet of the thread's source address.
     from: u8,
     stop: &'a AtomicBool,
     count: &'a AtomicU64,
 }
 
 impl Target<'_> {
-    fn open(&self) -> io::Result<Raw> {
-        Raw::open(self.address, self.from)
+    fn open(&self) -> io::Result<RawClient> {
+        RawClient::open(self.address, self.from)
     }
 
-    fn goes_on(&self) -> bool {
+    fn is_running(&self) -> bool {
         !self.stop.load(Ordering::Relaxed)
     }
 
-    /// A number that nobody else gets.
-    fn number(&self) -> u64 {
+    /// Returns a number that is unique across all threads.
+    fn next_id(&self) -> u64 {
         self.count.fetch_add(1, Ordering::Relaxed)
     }
 }
 
-/// Makes what the attacks need, so that none of them has to wait for that.
+/// Precomputes expensive payloads, so that this does not use up an attack's time.
 pub fn prepare() {
     records::prepare();
 }
 
-/// Attacks for so long. How often something was done.
-pub fn run(attack: &Attack, address: SocketAddr, lasting: Duration) -> u64 {
-    static NUMBERS: AtomicU64 = AtomicU64::new(0);
+/// Runs an attack for `duration` and returns the number of iterations.
+pub fn run(attack: &Attack, address: SocketAddr, duration: Duration) -> u64 {
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
-    let times = AtomicU64::new(0);
+    let iterations = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for thread in 0..attack.threads {
             let target = Target {
                 address,
                 from: 2 + thread,
                 stop: &stop,
-                count: &NUMBERS,
+                count: &NEXT_ID,
             };
-            let times = &times;
+            let iterations = &iterations;
             scope.spawn(move || {
-                while target.goes_on() {
-                    // Being thrown out is what an attacker expects.
-                    let _ = (attack.once)(&target);
-                    times.fetch_add(1, Ordering::Relaxed);
+                while target.is_running() {
+                    // The broker is expected to close these connections.
+                    let _ = (attack.step)(&target);
+                    iterations.fetch_add(1, Ordering::Relaxed);
                 }
             });
         }
         let began = Instant::now();
-        while began.elapsed() < lasting {
+        while began.elapsed() < duration {
             std::thread::sleep(Duration::from_millis(10));
         }
         stop.store(true, Ordering::Relaxed);
     });
-    times.into_inner()
+    iterations.into_inner()
 }

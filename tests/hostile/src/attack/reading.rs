@@ -1,4 +1,4 @@
-//! Clients that ask and do not read.
+//! Clients that send requests but do not read the responses.
 
 use std::io;
 use std::time::Duration;
@@ -7,12 +7,12 @@ use kafka_protocol::messages::ApiKey;
 
 use super::Target;
 use crate::good::TOPIC;
-use crate::raw::{Raw, array, frame, text};
+use crate::raw::{RawClient, array, frame, text};
 
-const HELD: usize = 30;
+const CONNECTIONS_PER_THREAD: usize = 30;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A Fetch 4 of all that there is.
+/// A Fetch v4 request for the whole topic.
 fn fetch() -> Vec<u8> {
     let partition = |index: i32| {
         let numbers = [&index.to_be_bytes()[..], &0_i64.to_be_bytes(), &i32::MAX.to_be_bytes()];
@@ -23,12 +23,12 @@ fn fetch() -> Vec<u8> {
     frame(ApiKey::Fetch, 4, &[head, vec![0], array([topic])].concat())
 }
 
-/// Large answers, of which a byte is read now and then.
+/// Requests large fetches and reads the responses one byte at a time.
 pub(super) fn slow_fetches(target: &Target<'_>) -> io::Result<()> {
-    let mut held: Vec<Raw> = Vec::new();
+    let mut held: Vec<RawClient> = Vec::new();
     let fetch = fetch();
-    while target.goes_on() {
-        if held.len() < HELD {
+    while target.is_running() {
+        if held.len() < CONNECTIONS_PER_THREAD {
             let mut client = target.open()?;
             for _ in 0..20 {
                 client.send(&fetch)?;
@@ -44,20 +44,20 @@ pub(super) fn slow_fetches(target: &Target<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Requests with large answers, without an end, of which none is read.
-pub(super) fn never(target: &Target<'_>) -> io::Result<()> {
-    let mut held: Vec<Raw> = Vec::new();
-    // All properties of the broker, with their synonyms and what they mean.
+/// Keeps sending requests with large responses, and reads none.
+pub(super) fn never_read(target: &Target<'_>) -> io::Result<()> {
+    let mut held: Vec<RawClient> = Vec::new();
+    // Request all broker configs, with synonyms and documentation.
     let one = [&[4][..], &text("1"), &(-1_i32).to_be_bytes()].concat();
     let describe = frame(ApiKey::DescribeConfigs, 3, &[array(vec![one; 50]), vec![1, 1]].concat());
     let all = frame(ApiKey::Metadata, 1, &(-1_i32).to_be_bytes());
     let requests = [describe, all, fetch()].concat().repeat(20);
-    while target.goes_on() {
-        if held.len() < HELD {
+    while target.is_running() {
+        if held.len() < CONNECTIONS_PER_THREAD {
             held.push(target.open()?);
         }
         for client in &mut held {
-            client.send_without_waiting(&requests);
+            client.send_nonblocking(&requests);
         }
         std::thread::sleep(PAUSE);
     }

@@ -1,4 +1,4 @@
-//! Batches that are more than they seem.
+//! Batches that are expensive for the broker: decompression bombs and floods of producer ids.
 
 use std::io;
 use std::sync::LazyLock;
@@ -13,7 +13,7 @@ use crate::raw::{array, text};
 const TOPIC: &str = "attacked";
 const RECOMPRESSED: &str = "recompressed";
 
-/// A Produce 3 of one batch.
+/// The body of a Produce v3 request with one batch.
 fn produce(topic: &str, acks: i16, batch: &[u8]) -> Vec<u8> {
     let partition = [&0_i32.to_be_bytes()[..], &(batch.len() as i32).to_be_bytes(), batch].concat();
     let topic = [text(topic), array([partition])].concat();
@@ -26,15 +26,15 @@ fn produce(topic: &str, acks: i16, batch: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-fn create(target: &Target<'_>) -> io::Result<crate::raw::Raw> {
+fn create_topic(target: &Target<'_>) -> io::Result<crate::raw::RawClient> {
     let mut client = target.open()?;
-    // Metadata 4, which makes it.
+    // Metadata v4, which auto-creates the topic.
     client.request(ApiKey::Metadata, 4, &[array([text(TOPIC)]), vec![1]].concat())?;
-    client.answer()?;
+    client.read_response()?;
     Ok(client)
 }
 
-/// Of each codec a batch that fits and grows, as far as the codec can.
+/// For each codec, batches that fit the size limit and expand as much as the codec allows.
 static BOMBS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let sizes = [
         (Codec::Gzip, 400 << 20),
@@ -47,12 +47,12 @@ static BOMBS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     sizes.map(|(codec, size)| bomb(codec, size)).into()
 });
 
-/// One record whose value is so many zeros.
+/// A batch with one record whose value is `size` zero bytes.
 fn bomb(codec: Codec, size: usize) -> Vec<u8> {
     let mut batch = BatchBuilder::new(codec);
     let mut bytes = batch.push(-1, None, Some(b""), &[]).build().to_vec();
     bytes.truncate(storage::record_batch::HEADER_LEN);
-    // Attributes, deltas, no key, the value's length and, behind it, no headers.
+    // Attributes, deltas, a null key and the value's length. The zero after the value is the header count.
     let mut inner = vec![0, 0, 0, 1];
     varint(&mut inner, size as u64);
     let mut record = Vec::with_capacity(size + 32);
@@ -64,7 +64,7 @@ fn bomb(codec: Codec, size: usize) -> Vec<u8> {
     bytes
 }
 
-/// Zigzag.
+/// Appends a zigzag varint.
 fn varint(bytes: &mut Vec<u8>, number: u64) {
     let mut left = number << 1;
     while left >= 0x80 {
@@ -74,16 +74,16 @@ fn varint(bytes: &mut Vec<u8>, number: u64) {
     bytes.push(left as u8);
 }
 
-/// Makes what takes long to make.
+/// Builds the bombs in advance, because that is slow.
 pub(super) fn prepare() {
     LazyLock::force(&BOMBS);
 }
 
-/// Batches that decompress to a multiple, some into a topic for which they are compressed anew.
+/// Produces decompression bombs, half of them to a topic that recompresses its batches.
 pub(super) fn bombs(target: &Target<'_>) -> io::Result<()> {
     let bombs = &*BOMBS;
-    let mut client = create(target)?;
-    // CreateTopics 2.
+    let mut client = create_topic(target)?;
+    // CreateTopics v2.
     let config = [text("compression.type"), text("lz4")].concat();
     let topic = [
         text(RECOMPRESSED),
@@ -97,33 +97,33 @@ pub(super) fn bombs(target: &Target<'_>) -> io::Result<()> {
         2,
         &[array([topic.concat()]), 5_000_i32.to_be_bytes().to_vec(), vec![0]].concat(),
     )?;
-    client.answer()?;
-    while target.goes_on() {
-        let number = target.number();
+    client.read_response()?;
+    while target.is_running() {
+        let number = target.next_id();
         let bomb = &bombs[(number / 2 % bombs.len() as u64) as usize];
         let topic = if number.is_multiple_of(2) { TOPIC } else { RECOMPRESSED };
         client.request(ApiKey::Produce, 7, &produce(topic, -1, bomb))?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }
 
-/// Each batch of another idempotent producer, whether it was given out or not.
+/// Produces each batch with a new producer id, whether or not the broker allocated it.
 pub(super) fn producer_ids(target: &Target<'_>) -> io::Result<()> {
-    const AT_ONCE: usize = 100;
-    let mut client = create(target)?;
-    // InitProducerId 0: no transactional id.
+    const IN_FLIGHT: usize = 100;
+    let mut client = create_topic(target)?;
+    // InitProducerId v0 without a transactional id.
     let init = [&(-1_i16).to_be_bytes()[..], &i32::MAX.to_be_bytes()].concat();
-    while target.goes_on() {
-        for _ in 0..AT_ONCE {
-            let id = 1_000_000 + target.number() as i64;
+    while target.is_running() {
+        for _ in 0..IN_FLIGHT {
+            let id = 1_000_000 + target.next_id() as i64;
             let mut batch = BatchBuilder::new(Codec::None).producer(id, 0, 0);
             let batch = batch.push(-1, None, Some(b"x"), &[]).build();
             client.request(ApiKey::Produce, 3, &produce(TOPIC, 1, &batch))?;
         }
         client.request(ApiKey::InitProducerId, 0, &init)?;
-        for _ in 0..=AT_ONCE {
-            client.answer()?;
+        for _ in 0..=IN_FLIGHT {
+            client.read_response()?;
         }
     }
     Ok(())

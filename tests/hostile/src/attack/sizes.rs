@@ -1,4 +1,4 @@
-//! Frames that are not what they say.
+//! Oversized, incomplete, slow and malformed frames.
 
 use std::io;
 use std::time::Duration;
@@ -6,19 +6,18 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 
 use super::Target;
-use crate::raw::{Raw, frame};
+use crate::raw::{RawClient, frame};
 
-/// Connections that a thread holds.
-const HELD: usize = 60;
+const CONNECTIONS_PER_THREAD: usize = 60;
 const PAUSE: Duration = Duration::from_millis(20);
 
-fn begin(size: i32, key: ApiKey, version: i16) -> Vec<u8> {
+fn frame_header(size: i32, key: ApiKey, version: i16) -> Vec<u8> {
     let mut bytes = frame(key, version, &[]);
     bytes[..4].copy_from_slice(&size.to_be_bytes());
     bytes
 }
 
-/// Sizes that never come, allowed ones and others.
+/// Declares large frame sizes, within and beyond the limits, and never sends the body.
 pub(super) fn declared(target: &Target<'_>) -> io::Result<()> {
     const SIZES: [(i32, ApiKey, i16); 6] = [
         (100 << 20, ApiKey::Produce, 9),
@@ -29,12 +28,12 @@ pub(super) fn declared(target: &Target<'_>) -> io::Result<()> {
         ((8 << 20) + 1, ApiKey::Metadata, 9),
     ];
     let mut held = Vec::new();
-    for _ in 0..HELD {
-        let (size, key, version) = SIZES[(target.number() % 6) as usize];
+    for _ in 0..CONNECTIONS_PER_THREAD {
+        let (size, key, version) = SIZES[(target.next_id() % 6) as usize];
         let mut client = target.open()?;
-        client.send(&begin(size, key, version))?;
+        client.send(&frame_header(size, key, version))?;
         held.push(client);
-        if !target.goes_on() {
+        if !target.is_running() {
             break;
         }
     }
@@ -42,27 +41,27 @@ pub(super) fn declared(target: &Target<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Most of a frame, and then nothing.
-pub(super) fn halves(target: &Target<'_>) -> io::Result<()> {
-    let mut held: Vec<Raw> = Vec::new();
-    let mut bytes = begin(20 << 20, ApiKey::Produce, 9);
+/// Sends the start of a large frame, then stalls.
+pub(super) fn partial_frames(target: &Target<'_>) -> io::Result<()> {
+    let mut held: Vec<RawClient> = Vec::new();
+    let mut bytes = frame_header(20 << 20, ApiKey::Produce, 9);
     bytes.resize(1 << 20, 7);
-    while target.goes_on() && held.len() < HELD {
+    while target.is_running() && held.len() < CONNECTIONS_PER_THREAD {
         let mut client = target.open()?;
         let _ = client.send(&bytes);
         held.push(client);
     }
-    while target.goes_on() {
+    while target.is_running() {
         std::thread::sleep(PAUSE);
     }
     Ok(())
 }
 
-/// Frames whose bytes come one by one.
+/// Sends frames one byte at a time.
 pub(super) fn slow(target: &Target<'_>) -> io::Result<()> {
-    let mut held: Vec<Raw> = Vec::new();
-    let bytes = begin(1 << 20, ApiKey::Produce, 9);
-    for _ in 0..4 * HELD {
+    let mut held: Vec<RawClient> = Vec::new();
+    let bytes = frame_header(1 << 20, ApiKey::Produce, 9);
+    for _ in 0..4 * CONNECTIONS_PER_THREAD {
         let mut client = target.open()?;
         client.send(&bytes[..3])?;
         held.push(client);
@@ -71,7 +70,7 @@ pub(super) fn slow(target: &Target<'_>) -> io::Result<()> {
         for client in &mut held {
             let _ = client.send(&[*byte]);
         }
-        if !target.goes_on() {
+        if !target.is_running() {
             return Ok(());
         }
         std::thread::sleep(PAUSE);
@@ -79,10 +78,10 @@ pub(super) fn slow(target: &Target<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Rubbish, as fast as it goes.
+/// Sends garbage as fast as possible.
 pub(super) fn malformed(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
-    let number = target.number();
+    let number = target.next_id();
     let body: Vec<u8> = (0..number % 40)
         .map(|at| (number.wrapping_mul(at + 3) >> 5) as u8)
         .collect();
@@ -92,6 +91,6 @@ pub(super) fn malformed(target: &Target<'_>) -> io::Result<()> {
         2 => client.request(ApiKey::JoinGroup, 9, &body),
         _ => client.request(ApiKey::Produce, 9, &body),
     }?;
-    let _ = client.answer();
+    let _ = client.read_response();
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Things that the broker has to remember.
+//! Requests that make the broker accumulate state or build large responses.
 
 use std::io;
 
@@ -6,9 +6,9 @@ use kafka_protocol::messages::ApiKey;
 
 use super::Target;
 use crate::good::TOPIC;
-use crate::raw::{Raw, array, frame, text};
+use crate::raw::{RawClient, array, frame, text};
 
-/// Sessions of which each has some partitions.
+/// Creates fetch sessions with 500 partitions each.
 pub(super) fn fetch_sessions(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
     let partition = |index: i32| {
@@ -20,19 +20,19 @@ pub(super) fn fetch_sessions(target: &Target<'_>) -> io::Result<()> {
         ];
         numbers.concat()
     };
-    // Fetch 7; partitions that do not exist are remembered, too.
+    // Fetch v7. A session also stores partitions that do not exist.
     let topic = [text(TOPIC), array((0..500).map(partition))].concat();
     let head = [-1_i32, 0, 0, 1].map(i32::to_be_bytes).concat();
     let session = [0_i32, 0].map(i32::to_be_bytes).concat();
     let body = [head, vec![0], session, array([topic]), array([])].concat();
-    while target.goes_on() {
+    while target.is_running() {
         client.request(ApiKey::Fetch, 7, &body)?;
-        client.answer()?;
+        client.read_response()?;
     }
     Ok(())
 }
 
-/// A JoinGroup 3, which is taken in without a second one.
+/// The body of a JoinGroup v3 request, which joins without the MEMBER_ID_REQUIRED round trip.
 fn join(group: &str, metadata: usize) -> Vec<u8> {
     let protocol = [&text("range")[..], &(metadata as i32).to_be_bytes(), &vec![7; metadata]].concat();
     [
@@ -46,28 +46,28 @@ fn join(group: &str, metadata: usize) -> Vec<u8> {
     .concat()
 }
 
-fn find_coordinator(client: &mut Raw) -> io::Result<()> {
+fn find_coordinator(client: &mut RawClient) -> io::Result<()> {
     client.request(ApiKey::FindCoordinator, 0, &text("attacked"))?;
-    client.answer().map(drop)
+    client.read_response().map(drop)
 }
 
-/// Many groups of one member with much to keep.
+/// Creates many groups, each with one member that has large metadata.
 pub(super) fn groups(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
     find_coordinator(&mut client)?;
-    while target.goes_on() {
-        let group = format!("attack-{}", target.number());
+    while target.is_running() {
+        let group = format!("attack-{}", target.next_id());
         client.request(ApiKey::JoinGroup, 3, &join(&group, 500_000))?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }
 
-/// Many members of few groups, who wait for each other on a connection each.
+/// Adds many members to a few groups. Each waits for the rebalance on its own connection.
 pub(super) fn members(target: &Target<'_>) -> io::Result<()> {
-    let mut held: Vec<Raw> = Vec::new();
-    while target.goes_on() {
-        let number = target.number();
+    let mut held: Vec<RawClient> = Vec::new();
+    while target.is_running() {
+        let number = target.next_id();
         let metadata = [100, 1_900_000, 2_100_000][(number % 3) as usize];
         let mut client = target.open()?;
         client.request(
@@ -83,7 +83,7 @@ pub(super) fn members(target: &Target<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// An OffsetCommit 2 of offsets in one topic, without a member.
+/// The body of an OffsetCommit v2 request for one topic, without a member id.
 fn commit(group: &str, topic: &[u8]) -> Vec<u8> {
     [
         &text(group)[..],
@@ -95,65 +95,66 @@ fn commit(group: &str, topic: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// Offsets with long texts, in ever new groups.
+/// Commits offsets with long metadata, each time for a new group.
 pub(super) fn commits(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
     find_coordinator(&mut client)?;
     let note = "n".repeat(4_000);
     let partition = |index: i32| [&index.to_be_bytes()[..], &5_i64.to_be_bytes(), &text(&note)].concat();
     let topic = [text(TOPIC), array([partition(0), partition(1)])].concat();
-    while target.goes_on() {
-        let group = format!("commits-{}", target.number());
+    while target.is_running() {
+        let group = format!("commits-{}", target.next_id());
         client.request(ApiKey::OffsetCommit, 2, &commit(&group, &topic))?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }
 
-/// Offsets of ever new groups with long names.
+/// Commits offsets, each time for a new group with a long name.
 pub(super) fn group_names(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
     find_coordinator(&mut client)?;
     let partition = [&0_i32.to_be_bytes()[..], &5_i64.to_be_bytes(), &text("")].concat();
     let topic = [text(TOPIC), array([partition])].concat();
-    while target.goes_on() {
-        let group = format!("{}-{}", target.number(), "g".repeat(30_000));
+    while target.is_running() {
+        let group = format!("{}-{}", target.next_id(), "g".repeat(30_000));
         client.request(ApiKey::OffsetCommit, 2, &commit(&group, &topic))?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }
 
-/// One long name, and as many partitions as may be named: a message at each would repeat it.
-pub(super) fn names_at_partitions(target: &Target<'_>) -> io::Result<()> {
+/// Sends a long topic name with nearly the maximum number of partitions. A per-partition error message would repeat the
+/// name.
+pub(super) fn long_name_many_partitions(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
     let partitions = array((0..99_000_i32).map(|index| index.to_be_bytes().to_vec()));
     let topic = [text(&"n".repeat(30_000)), partitions].concat();
-    // ElectLeaders 1.
+    // ElectLeaders v1.
     let body = [&[0][..], &array([topic]), &30_000_i32.to_be_bytes()].concat();
-    while target.goes_on() {
+    while target.is_running() {
         client.request(ApiKey::ElectLeaders, 1, &body)?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }
 
-/// Requests that name far more than there is.
-pub(super) fn names(target: &Target<'_>) -> io::Result<()> {
-    const MANY: usize = 99_000;
+/// Sends requests with huge lists of unknown or repeated names.
+pub(super) fn many_names(target: &Target<'_>) -> io::Result<()> {
+    const NAMES: usize = 99_000;
     let mut client = target.open()?;
     let requests = [
-        // Metadata 4: no topic is made.
+        // Metadata v4 without auto-creation.
         frame(
             ApiKey::Metadata,
             4,
-            &[array((0..MANY).map(|n| text(&format!("no-{n}")))), vec![0]].concat(),
+            &[array((0..NAMES).map(|n| text(&format!("no-{n}")))), vec![0]].concat(),
         ),
         frame(
             ApiKey::DescribeConfigs,
             3,
             &[
-                array((0..MANY).map(|_| [&[4][..], &text("1"), &(-1_i32).to_be_bytes()].concat())),
+                array((0..NAMES).map(|_| [&[4][..], &text("1"), &(-1_i32).to_be_bytes()].concat())),
                 vec![1, 1],
             ]
             .concat(),
@@ -161,34 +162,38 @@ pub(super) fn names(target: &Target<'_>) -> io::Result<()> {
         frame(
             ApiKey::DescribeGroups,
             0,
-            &array((0..MANY).map(|n| text(&format!("no-{n}")))),
+            &array((0..NAMES).map(|n| text(&format!("no-{n}")))),
         ),
-        frame(ApiKey::DescribeGroups, 0, &array((0..MANY).map(|_| text("good")))),
+        frame(ApiKey::DescribeGroups, 0, &array((0..NAMES).map(|_| text("good")))),
         frame(
             ApiKey::DeleteGroups,
             0,
-            &array((0..MANY).map(|n| text(&format!("no-{n}")))),
+            &array((0..NAMES).map(|n| text(&format!("no-{n}")))),
         ),
         frame(
             ApiKey::OffsetFetch,
             1,
             &[
                 text("good-offsets"),
-                array([[text(TOPIC), array((0..MANY).map(|n| (n as i32).to_be_bytes().to_vec()))].concat()]),
+                array([[
+                    text(TOPIC),
+                    array((0..NAMES).map(|n| (n as i32).to_be_bytes().to_vec())),
+                ]
+                .concat()]),
             ]
             .concat(),
         ),
         frame(
             ApiKey::DeleteTopics,
             1,
-            &[array((0..MANY).map(|n| text(&format!("no-{n}")))), vec![0; 4]].concat(),
+            &[array((0..NAMES).map(|n| text(&format!("no-{n}")))), vec![0; 4]].concat(),
         ),
     ];
-    while target.goes_on() {
-        let request = &requests[(target.number() % requests.len() as u64) as usize];
+    while target.is_running() {
+        let request = &requests[(target.next_id() % requests.len() as u64) as usize];
         let asked = client
             .send(request)
-            .and_then(|()| client.answer_late(|| target.goes_on()));
+            .and_then(|()| client.await_response(|| target.is_running()));
         if asked.is_err() {
             client = target.open()?;
         }
@@ -196,7 +201,7 @@ pub(super) fn names(target: &Target<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// As many names as fit, of no length.
+/// Sends as many empty names as fit in a request.
 pub(super) fn empty_names(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
     client.send(&frame(
@@ -204,18 +209,18 @@ pub(super) fn empty_names(target: &Target<'_>) -> io::Result<()> {
         0,
         &array((0..4_000_000).map(|_| text(""))),
     ))?;
-    client.answer_late(|| target.goes_on()).map(drop)
+    client.await_response(|| target.is_running()).map(drop)
 }
 
-/// Values that the metadata keeps.
+/// Sets long config values, which are stored in the cluster metadata.
 pub(super) fn configurations(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
     let value = "1:1,".repeat(8_000);
     let config = |name: &str| [text(name), vec![0], text(&value[..value.len() - 1])].concat();
-    while target.goes_on() {
-        let topic = format!("configured-{}", target.number());
+    while target.is_running() {
+        let topic = format!("configured-{}", target.next_id());
         client.request(ApiKey::Metadata, 4, &[array([text(&topic)]), vec![1]].concat())?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
         let configs = [
             "leader.replication.throttled.replicas",
             "follower.replication.throttled.replicas",
@@ -227,18 +232,18 @@ pub(super) fn configurations(target: &Target<'_>) -> io::Result<()> {
             0,
             &[array([resource]), vec![0]].concat(),
         )?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }
 
-/// Topics that are made because somebody asks for them.
+/// Auto-creates topics through Metadata requests.
 pub(super) fn topics(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
-    while target.goes_on() {
-        let names = array((0..500).map(|_| text(&format!("made-{}", target.number()))));
+    while target.is_running() {
+        let names = array((0..500).map(|_| text(&format!("made-{}", target.next_id()))));
         client.request(ApiKey::Metadata, 4, &[names, vec![1]].concat())?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What somebody can do who has no password: keep handshakes open, have the broker compute, guess.
+//! Unauthenticated clients that hold handshakes open, consume CPU or guess passwords.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -12,11 +12,10 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use super::Target;
 use crate::raw::{frame, text};
 
-/// Connections that a thread keeps at a time.
-const KEPT: usize = 200;
+const CONNECTIONS_PER_THREAD: usize = 200;
 
-/// What a client of TLS begins with, and the broker has to sign for.
-static HELLO: LazyLock<Vec<u8>> = LazyLock::new(|| {
+/// A TLS ClientHello, which costs the broker a signature.
+static CLIENT_HELLO: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("they are its own");
     let config = builder
@@ -29,12 +28,12 @@ static HELLO: LazyLock<Vec<u8>> = LazyLock::new(|| {
     hello
 });
 
-/// Sends this on each of many connections, as far as there is room, and keeps them for a while.
-fn keep(target: &Target<'_>, bytes: &[u8]) -> io::Result<()> {
+/// Opens many connections, sends `bytes` on each without blocking, and holds them open briefly.
+fn send_and_hold(target: &Target<'_>, bytes: &[u8]) -> io::Result<()> {
     let mut kept = Vec::new();
-    while kept.len() < KEPT && target.goes_on() {
+    while kept.len() < CONNECTIONS_PER_THREAD && target.is_running() {
         let mut client = target.open()?;
-        client.send_without_waiting(bytes);
+        client.send_nonblocking(bytes);
         kept.push(client);
     }
     std::thread::sleep(Duration::from_millis(300));
@@ -42,27 +41,27 @@ fn keep(target: &Target<'_>, bytes: &[u8]) -> io::Result<()> {
 }
 
 pub(super) fn silent(target: &Target<'_>) -> io::Result<()> {
-    keep(target, b"")
+    send_and_hold(target, b"")
 }
 
 pub(super) fn hellos(target: &Target<'_>) -> io::Result<()> {
     let mut client = target.open()?;
-    client.send(&HELLO)?;
+    client.send(&CLIENT_HELLO)?;
     client.read_a_byte();
     Ok(())
 }
 
-/// The largest hello that is taken, but for its end.
-pub(super) fn endless_hellos(target: &Target<'_>) -> io::Result<()> {
+/// Sends most of a ClientHello of the maximum size.
+pub(super) fn incomplete_hellos(target: &Target<'_>) -> io::Result<()> {
     let mut records = [&[0x16, 3, 1, 0x3e, 0][..], &[0; 0x3e00]].concat().repeat(4);
     records[5..9].copy_from_slice(&[1, 0, 0xff, 0]);
-    keep(target, &records)
+    send_and_hold(target, &records)
 }
 
-/// A hello with some bytes changed.
-pub(super) fn noise(target: &Target<'_>) -> io::Result<()> {
-    let mut hello = HELLO.clone();
-    let at = target.number() as usize % (hello.len() - 4);
+/// Sends a ClientHello with four bytes randomized.
+pub(super) fn corrupt_hellos(target: &Target<'_>) -> io::Result<()> {
+    let mut hello = CLIENT_HELLO.clone();
+    let at = target.next_id() as usize % (hello.len() - 4);
     rand::rng().fill_bytes(&mut hello[at..at + 4]);
     let mut client = target.open()?;
     client.send(&hello)?;
@@ -70,30 +69,30 @@ pub(super) fn noise(target: &Target<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// The largest frame that is taken, but for its last byte.
-pub(super) fn half_logins(target: &Target<'_>) -> io::Result<()> {
+/// Sends a SASL frame of the maximum size, except for its last byte.
+pub(super) fn incomplete_logins(target: &Target<'_>) -> io::Result<()> {
     let mut half = vec![0; 4 + (512 << 10) - 1];
     half[..4].copy_from_slice(&(512_u32 << 10).to_be_bytes());
-    keep(
+    send_and_hold(
         target,
         &[frame(ApiKey::SaslHandshake, 1, &text("PLAIN")), half].concat(),
     )
 }
 
-pub(super) fn guesses(target: &Target<'_>) -> io::Result<()> {
-    let guess = format!("\0admin\0guess-{}", target.number());
+pub(super) fn wrong_sasl_passwords(target: &Target<'_>) -> io::Result<()> {
+    let guess = format!("\0admin\0guess-{}", target.next_id());
     let guess = [&(guess.len() as u32).to_be_bytes(), guess.as_bytes()].concat();
     let handshake = frame(ApiKey::SaslHandshake, 1, &text("PLAIN"));
-    keep(
+    send_and_hold(
         target,
         &[handshake, frame(ApiKey::SaslAuthenticate, 1, &guess)].concat(),
     )
 }
 
-pub(super) fn guesses_at_doors(target: &Target<'_>) -> io::Result<()> {
-    let guess = match target.number() % 2 {
+pub(super) fn wrong_gateway_passwords(target: &Target<'_>) -> io::Result<()> {
+    let guess = match target.next_id() % 2 {
         0 => "*3\r\n$4\r\nAUTH\r\n$5\r\nadmin\r\n$5\r\nguess\r\n",
         _ => "GET /kv/t/k HTTP/1.1\r\nHost: weir\r\nAuthorization: Basic YWRtaW46Z3Vlc3M=\r\n\r\n",
     };
-    keep(target, guess.repeat(100).as_bytes())
+    send_and_hold(target, guess.repeat(100).as_bytes())
 }

@@ -1,4 +1,4 @@
-//! Metrics of clients that are none.
+//! Abuse of client telemetry (KIP-714).
 
 use std::io;
 
@@ -7,9 +7,9 @@ use kafka_protocol::messages::ApiKey;
 use storage::compression::{Codec, compress};
 
 use super::Target;
-use crate::raw::{Raw, array, text};
+use crate::raw::{RawClient, array, text};
 
-/// As a compact array or text of the protocol stands: its length and one.
+/// Encodes Kafka's compact bytes: a varint of length + 1, then the data.
 fn compact(bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     put_varint(&mut out, bytes.len() as u32 + 1);
@@ -17,7 +17,7 @@ fn compact(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A field of protocol buffers that has a length.
+/// Encodes a length-delimited Protobuf field.
 fn field(number: u32, content: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     put_varint(&mut out, number << 3 | 2);
@@ -26,7 +26,7 @@ fn field(number: u32, content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A resource of many attributes with many numbers, which compress well.
+/// An OTLP resource with many attributes and data points, which compresses well.
 fn metrics() -> Vec<u8> {
     let attribute = field(1, &[field(1, b"k"), field(2, &field(1, b"v"))].concat());
     // A NumberDataPoint with as_int.
@@ -35,34 +35,35 @@ fn metrics() -> Vec<u8> {
     field(1, &[field(1, &attribute.repeat(200_000)), field(2, &metric)].concat())
 }
 
-/// Asks for a subscription: the instance id and the subscription's.
-fn subscription(client: &mut Raw, target: &Target<'_>) -> io::Result<Vec<u8>> {
-    // GetTelemetrySubscriptions 0, with no id and no tagged fields.
+/// Requests a subscription. Returns the encoded client instance id and subscription id.
+fn subscription(client: &mut RawClient, target: &Target<'_>) -> io::Result<Vec<u8>> {
+    // GetTelemetrySubscriptions v0, with no id and no tagged fields.
     client.request(ApiKey::GetTelemetrySubscriptions, 0, &[0; 17])?;
-    let answer = client.answer_late(|| target.goes_on())?;
-    // Behind the correlation id, tagged fields, throttle time and error.
+    let answer = client.await_response(|| target.is_running())?;
+    // Skip the correlation id, tagged fields, throttle time and error code.
     answer
         .get(11..31)
         .map(<[u8]>::to_vec)
         .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
-/// Each push of a client of its own.
+/// Pushes large metrics, each time as a new client instance.
 pub(super) fn pushes(target: &Target<'_>) -> io::Result<()> {
     const ZSTD: u8 = 4;
     let metrics = compress(Codec::Zstd, None, &metrics()).map_err(io::Error::other)?;
     let mut client = target.open()?;
-    while target.goes_on() {
+    while target.is_running() {
         let ids = subscription(&mut client, target)?;
         let is_terminating = 0;
         let body = [&ids[..], &[is_terminating, ZSTD], &compact(&metrics), &[0]].concat();
         client.request(ApiKey::PushTelemetry, 0, &body)?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
     }
     Ok(())
 }
 
-/// Subscriptions with patterns that take long to read, and of as many metrics as they may have, with ever new clients that match them.
+/// Creates subscriptions with expensive patterns and the maximum number of metrics, then many client instances that
+/// match them.
 pub(super) fn subscriptions(target: &Target<'_>) -> io::Result<()> {
     const CLIENT_METRICS: u8 = 16;
     const SET: u8 = 0;
@@ -74,15 +75,15 @@ pub(super) fn subscriptions(target: &Target<'_>) -> io::Result<()> {
         let configs = array([config("match", &patterns), config("metrics", &metrics.join(","))]);
         [
             vec![CLIENT_METRICS],
-            text(&format!("attack-{}", target.number() % 100)),
+            text(&format!("attack-{}", target.next_id() % 100)),
             configs,
         ]
         .concat()
     };
-    while target.goes_on() {
+    while target.is_running() {
         let body = [array((0..50).map(resource)), vec![0]].concat();
         client.request(ApiKey::IncrementalAlterConfigs, 0, &body)?;
-        client.answer_late(|| target.goes_on())?;
+        client.await_response(|| target.is_running())?;
         for _ in 0..500 {
             subscription(&mut client, target)?;
         }

@@ -1,7 +1,8 @@
-//! Each attack for some seconds, one after the other, on one broker: the process stays up, no good client sees an error or
-//! waits five seconds, its memory stays below 300 MB, and comes back.
+//! Runs each attack for a few seconds against one broker. The process must stay up and below 300 MB, and no good client
+//! may see an error or wait five seconds.
 //!
-//! `WEIR_ATTACK_SECONDS` says how long each lasts (2), `WEIR_ATTACKS` names those that are tried, separated by commas (all).
+//! `WEIR_ATTACK_SECONDS` sets the duration of each attack (default 2). `WEIR_ATTACKS` selects attacks by name,
+//! comma-separated (default all).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,38 +13,38 @@ use std::time::{Duration, Instant};
 
 use crash_tests::broker_process::Broker;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Scene;
-use crash_tests::summary::{from_env, say};
-use hostile_tests::attack::{ATTACKS, Attack, OF_STRANGERS, prepare, run};
-use hostile_tests::good::{GoodClients, Seen};
+use crash_tests::scene::Fixture;
+use crash_tests::summary::{from_env, print_status};
+use hostile_tests::attack::{ATTACKS, Attack, UNAUTHENTICATED_ATTACKS, prepare, run};
+use hostile_tests::good::{ClientStats, GoodClients};
 use hostile_tests::metrics::{limits, rss_anon};
 use hostile_tests::watch::MemoryWatch;
 
-/// What its own memory may be under attack.
+/// Maximum RssAnon under attack, in bytes.
 const MAX_MEMORY: u64 = 300_000_000;
 /// How often each limit was reached.
 type Limits = BTreeMap<String, u64>;
 
-/// Good clients must get something done.
-const LEAST_ANSWERS: usize = 2;
-/// How long an attack goes on beyond its time when it has not reached its limit.
-const MAX_MORE: Duration = Duration::from_secs(240);
+/// Minimum number of responses of each kind that the good clients must get during an attack.
+const MIN_RESPONSES: usize = 2;
+/// How long an attack is extended if it has not triggered its limit yet.
+const MAX_EXTENSION: Duration = Duration::from_secs(240);
 
 #[test]
 fn good_clients_do_not_notice_attacks() {
     let settings = [
-        // So that they are reached within seconds.
+        // Lower the limits so that the attacks reach them within seconds.
         ("weir.max.partitions", "1000"),
         ("weir.max.producer.ids.per.partition", "20000"),
         ("weir.max.config.bytes", "4000000"),
     ];
     prepare();
     let attacks = |broker: &Broker| ATTACKS.iter().map(|attack| (*attack, broker.address)).collect();
-    stand(&settings, attacks, |_| Ok(()));
+    run_attacks(&settings, attacks, |_| Ok(()));
 }
 
 #[test]
-fn users_log_in_while_strangers_attack() {
+fn users_can_log_in_during_unauthenticated_attacks() {
     let files = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = files.path().join(name);
@@ -70,7 +71,7 @@ fn users_log_in_while_strangers_attack() {
         ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512"),
         ("weir.admin.user", "admin"),
         ("weir.admin.password.file", &password),
-        // So that it is reached with the descriptors that everybody has.
+        // Low enough to be reached under the default open file limit.
         ("weir.max.handshakes", "512"),
     ];
     let attacks = |broker: &Broker| {
@@ -79,15 +80,15 @@ fn users_log_in_while_strangers_attack() {
                 .listener(if has_tls { "SASL_SSL" } else { "SASL_PLAINTEXT" })
                 .unwrap()
         };
-        OF_STRANGERS
+        UNAUTHENTICATED_ATTACKS
             .iter()
             .map(|(attack, has_tls)| (*attack, at(*has_tls)))
             .collect()
     };
-    stand(&settings, attacks, |broker| log_in(broker, Path::new(&of_user)));
+    run_attacks(&settings, attacks, |broker| log_in(broker, Path::new(&of_user)));
 }
 
-/// Has a tool log in, and ask something.
+/// Runs a CLI command that authenticates over SASL_SSL.
 fn log_in(broker: &Broker, properties: &Path) -> Result<(), String> {
     let address = broker.listener("SASL_SSL").ok_or("no listener")?.to_string();
     let mut tool = Command::new(crash_tests::binary::weir()?);
@@ -99,100 +100,108 @@ fn log_in(broker: &Broker, properties: &Path) -> Result<(), String> {
     }
 }
 
-/// Has a broker stand attacks, each at its address. `meanwhile` has to succeed in the middle of each.
-fn stand(
+/// Starts a broker and runs each attack against its listener. `probe` must succeed during each attack.
+fn run_attacks(
     settings: &[(&str, &str)],
     attacks: impl FnOnce(&Broker) -> Vec<(Attack, SocketAddr)>,
-    meanwhile: impl Fn(&Broker) -> Result<(), String>,
+    probe: impl Fn(&Broker) -> Result<(), String>,
 ) {
     let seconds = from_env("WEIR_ATTACK_SECONDS", 2);
     let only = std::env::var("WEIR_ATTACKS").unwrap_or_default();
     let is_asked = |attack: &Attack| only.is_empty() || only.split(',').any(|name| name == attack.name);
-    let mut scene = Scene::new(None, settings, Ledger::default()).unwrap();
-    let mut broker = scene.start().unwrap();
-    let watch = MemoryWatch::of(broker.pid());
+    let mut fixture = Fixture::new(None, settings, Ledger::default()).unwrap();
+    let mut broker = fixture.start().unwrap();
+    let watch = MemoryWatch::start(broker.pid());
     let clients = GoodClients::start(broker.address).unwrap();
     let lasting = Duration::from_secs(seconds);
-    say(
+    print_status(
         "attack                times | small produce p50/p99/max ms | large produce              | group                      | connect                    | RssAnon MB | limits reached",
     );
     std::thread::sleep(Duration::from_secs(1));
     while clients.has_no_member() {
-        // It joins a new group, which waits for others at first.
+        // The first rebalance of a new group is delayed to wait for more members.
         std::thread::sleep(Duration::from_millis(10));
     }
     clients.take();
     std::thread::sleep(lasting);
     let mut problems = Vec::new();
     let mut before = limits(broker.admin).unwrap();
-    report("none", 0, &clients.take(), watch.take_most(), "", &mut problems);
+    report("none", 0, &clients.take(), watch.take_peak(), "", &mut problems);
     for (attack, address) in attacks(&broker).iter().filter(|(attack, _)| is_asked(attack)) {
         let mut times = std::thread::scope(|scope| {
             let attacking = scope.spawn(|| run(attack, *address, lasting));
             std::thread::sleep(lasting / 3);
             problems.extend(
-                meanwhile(&broker)
+                probe(&broker)
                     .err()
                     .map(|problem| format!("{}: {problem}", attack.name)),
             );
             attacking.join().unwrap()
         });
         let since = Instant::now();
-        // A slow machine may need more of it to get to the limit, and more at a stretch: some of it goes with its connections.
+        // A slow machine may need longer to reach the limit. Double each run, because some state is freed when its
+        // connections close.
         let mut stretch = lasting;
-        while !is_reached(attack, &before, &broker) && since.elapsed() < MAX_MORE {
+        while !is_reached(attack, &before, &broker) && since.elapsed() < MAX_EXTENSION {
             stretch *= 2;
             times += run(attack, *address, stretch);
         }
         let seen = clients.take();
-        if let Some(problem) = broker.ended() {
-            let kept = scene.keep();
-            panic!("{}: {problem}\n{}", attack.name, scene.tell(&kept));
+        if let Some(problem) = broker.unexpected_exit() {
+            let kept = fixture.keep_files();
+            panic!("{}: {problem}\n{}", attack.name, fixture.with_log(&kept));
         }
         let now = limits(broker.admin).unwrap();
-        let reached = risen(&before, &now);
-        if !attack.reaches.is_empty() && !attack.reaches.iter().any(|name| reached.contains(name)) {
-            problems.push(format!("{}: none of {:?} is reached", attack.name, attack.reaches));
+        let reached = newly_reached(&before, &now);
+        if !attack.expected_limits.is_empty() && !attack.expected_limits.iter().any(|name| reached.contains(name)) {
+            problems.push(format!(
+                "{}: none of {:?} is reached",
+                attack.name, attack.expected_limits
+            ));
         }
         report(
             attack.name,
             times,
             &seen,
-            watch.take_most(),
+            watch.take_peak(),
             &reached.join(", "),
             &mut problems,
         );
         before = now;
     }
-    // What they left is answered to the end, while nobody attacks.
+    // Let the broker finish the remaining requests.
     std::thread::sleep(Duration::from_secs(1));
     let after = clients.take();
-    let left = memory_left(&broker);
-    report("after them", 0, &after, watch.take_most(), "", &mut problems);
-    say(&format!("RssAnon left: {} MB", left / 1_000_000));
+    let left = idle_memory(&broker);
+    report("after them", 0, &after, watch.take_peak(), "", &mut problems);
+    print_status(&format!("RssAnon left: {} MB", left / 1_000_000));
     drop(clients);
-    broker.stop(&scene.options).unwrap();
+    broker.stop(&fixture.options).unwrap();
     if !problems.is_empty() {
-        let kept = scene.keep();
-        panic!("{}\n{}", problems.join("\n"), scene.tell(&kept));
+        let kept = fixture.keep_files();
+        panic!("{}\n{}", problems.join("\n"), fixture.with_log(&kept));
     }
 }
 
 /// The limits that were reached since `before`.
-fn risen<'a>(before: &Limits, now: &'a Limits) -> Vec<&'a str> {
+fn newly_reached<'a>(before: &Limits, now: &'a Limits) -> Vec<&'a str> {
     let risen = now.iter().filter(|(name, count)| before.get(*name) < Some(count));
     risen.map(|(name, _)| name.as_str()).collect()
 }
 
-/// Whether the attack has reached what it is to reach. Of a broker that does not answer this is not known: its end is told
-/// elsewhere.
+/// Whether the attack has triggered an expected limit. Also true if the broker does not respond, which the caller
+/// reports.
 fn is_reached(attack: &Attack, before: &Limits, broker: &Broker) -> bool {
     let Ok(now) = limits(broker.admin) else { return true };
-    attack.reaches.is_empty() || attack.reaches.iter().any(|name| risen(before, &now).contains(name))
+    attack.expected_limits.is_empty()
+        || attack
+            .expected_limits
+            .iter()
+            .any(|name| newly_reached(before, &now).contains(name))
 }
 
-/// The least of some seconds.
-fn memory_left(broker: &Broker) -> u64 {
+/// The minimum RssAnon over three seconds.
+fn idle_memory(broker: &Broker) -> u64 {
     let began = Instant::now();
     let mut least = u64::MAX;
     while began.elapsed() < Duration::from_secs(3) {
@@ -202,27 +211,27 @@ fn memory_left(broker: &Broker) -> u64 {
     least
 }
 
-fn report(name: &str, times: u64, seen: &Seen, memory: u64, reached: &str, problems: &mut Vec<String>) {
-    let Seen {
+fn report(name: &str, times: u64, seen: &ClientStats, memory: u64, reached: &str, problems: &mut Vec<String>) {
+    let ClientStats {
         produces,
-        large,
+        large_produces,
         group,
         connects,
         ..
     } = seen;
-    say(&format!(
-        "{name:20} {times:6} | {produces} | {large} | {group} | {connects} | {:10.1} | {reached}",
+    print_status(&format!(
+        "{name:20} {times:6} | {produces} | {large_produces} | {group} | {connects} | {:10.1} | {reached}",
         memory as f64 / 1e6
     ));
     for problem in seen.problems.iter().take(5) {
-        say(&format!("    {problem}"));
+        print_status(&format!("    {problem}"));
         problems.push(format!("{name}: {problem}"));
     }
     if memory > MAX_MEMORY {
         problems.push(format!("{name}: {} MB of memory", memory / 1_000_000));
     }
     for (what, latencies) in [("produce", produces), ("group", group), ("connect", connects)] {
-        if latencies.len() < LEAST_ANSWERS {
+        if latencies.len() < MIN_RESPONSES {
             problems.push(format!("{name}: only {} answers to {what}", latencies.len()));
         }
     }

@@ -1,5 +1,5 @@
-//! The real binary under load on a disk that fills up, breaks, or fails: errors are clear, readers go on, writes resume where
-//! they can, and nothing that was acknowledged is lost, group commits included. Needs root, ext4's tools and strace.
+//! Runs the broker under load on a full or failing disk. Errors must be clear, reads must continue, writes must resume
+//! if possible, and no acknowledged record or offset commit may be lost. Requires root, e2fsprogs and strace.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,26 +7,25 @@ use std::time::{Duration, Instant};
 
 use crash_tests::broker_process::Broker;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Scene;
-use crash_tests::summary::say;
+use crash_tests::scene::Fixture;
+use crash_tests::summary::print_status;
 use hostile_tests::failing_calls::FailingCalls;
 use hostile_tests::metrics::get;
 use hostile_tests::small_disk::{ReadOnlyRoot, SmallDisk};
-use hostile_tests::steady::{Heard, SteadyLoad, verify};
+use hostile_tests::steady::{History, SteadyLoad, verify};
 use storage::disk::{Disk, DiskFile, RealDisk, write_all_at};
 
 const STORAGE_ERROR: i16 = 56;
 const DISK_BYTES: u64 = 400 << 20;
-const WRITES: &str = "pwrite64,pwritev,pwritev2";
-const SYNCS: &str = "fsync,fdatasync,syncfs";
-const WHILE: Duration = Duration::from_millis(1500);
-/// How often a disk breaks under files that are synced; now and then a sync is at the point that matters.
-const BREAKS: usize = 12;
-/// Until something is as it should be.
-const SOON: Duration = Duration::from_secs(60);
+const WRITE_SYSCALLS: &str = "pwrite64,pwritev,pwritev2";
+const SYNC_SYSCALLS: &str = "fsync,fdatasync,syncfs";
+const FAULT_DURATION: Duration = Duration::from_millis(1500);
+/// The filesystem error is triggered this many times, because it only occasionally races with an fsync.
+const FAILURE_ROUNDS: usize = 12;
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Test {
-    scene: Scene,
+    fixture: Fixture,
     broker: Broker,
     load: SteadyLoad,
     name: &'static str,
@@ -35,68 +34,68 @@ struct Test {
 impl Test {
     fn start(name: &'static str, disk: Option<&SmallDisk>) -> Self {
         let data_dir = disk.map(|disk| disk.mount_point().join("data"));
-        let mut scene = Scene::new(data_dir.as_deref(), &[], Ledger::default()).unwrap();
-        let broker = scene.start().unwrap();
+        let mut fixture = Fixture::new(data_dir.as_deref(), &[], Ledger::default()).unwrap();
+        let broker = fixture.start().unwrap();
         let load = SteadyLoad::start(broker.address).unwrap();
         let test = Test {
-            scene,
+            fixture,
             broker,
             load,
             name,
         };
-        test.until("all goes well", |produced, commits, read, _| {
+        test.await_counts("all goes well", |produced, commits, read, _| {
             produced > 20 && commits > 5 && read > 100
         });
         test
     }
 
-    /// Waits until what happens in a short time is this.
-    fn until(&self, what: &str, is_so: impl Fn(u64, u64, u64, u64) -> bool) {
+    /// Waits until the counts of a 300 ms window (produced, committed, read, rejected) satisfy `condition`.
+    fn await_counts(&self, what: &str, condition: impl Fn(u64, u64, u64, u64) -> bool) {
         let began = Instant::now();
         loop {
-            self.load.heard().take_counts();
+            self.load.history().take_counts();
             std::thread::sleep(Duration::from_millis(300));
-            let (produced, commits, read, refusals) = self.load.heard().take_counts();
+            let (produced, commits, read, refusals) = self.load.history().take_counts();
             let other: Vec<_> = refusals.keys().filter(|code| **code != STORAGE_ERROR).collect();
             assert!(other.is_empty(), "{}: refused with {other:?}", self.name);
             let refused = refusals.get(&STORAGE_ERROR).copied().unwrap_or(0);
-            if is_so(produced, commits, read, refused) {
-                say(&format!("{}: {what} after {:?}", self.name, began.elapsed()));
+            if condition(produced, commits, read, refused) {
+                print_status(&format!("{}: {what} after {:?}", self.name, began.elapsed()));
                 return;
             }
             assert!(
-                began.elapsed() < SOON,
+                began.elapsed() < TIMEOUT,
                 "{}: not so that {what}: {produced} produced, {commits} commits, {read} read, {refused} refused\n{}",
                 self.name,
-                self.scene.options.log_tail()
+                self.fixture.options.log_tail()
             );
         }
     }
 
-    fn refused_but_readable(&self) {
-        self.until(
+    fn await_read_only(&self) {
+        self.await_counts(
             "produces are refused, and readers go on",
             |produced, _, read, refused| produced == 0 && refused > 0 && read > 0,
         );
     }
 
-    fn goes_on(&self) {
-        self.until("writes go on", |produced, commits, _, refused| {
+    fn await_writes_resume(&self) {
+        self.await_counts("writes go on", |produced, commits, _, refused| {
             produced > 5 && commits > 1 && refused == 0
         });
     }
 
-    /// Whether `/readyz` names a partition as one that does not serve.
-    fn is_troubled(&self) -> bool {
+    /// Whether `/readyz` lists an unavailable or failed partition.
+    fn has_offline_partition(&self) -> bool {
         let ready = get(self.broker.admin, "/readyz").unwrap();
-        // Nothing here is damage.
+        // None of these faults may be reported as corruption.
         assert!(!ready.contains("quarantined"), "{ready}");
         ready.contains("unavailable ") || ready.contains("failed ")
     }
 
-    /// What the log must say: where, and what to do.
-    fn says(&self, words: &[&str]) {
-        let log = self.scene.options.log_tail();
+    /// The broker's log must name the path and the remedy.
+    fn assert_logged(&self, words: &[&str]) {
+        let log = self.fixture.options.log_tail();
         for word in words {
             assert!(
                 log.contains(word),
@@ -106,19 +105,20 @@ impl Test {
         }
     }
 
-    fn end_load(self) -> (Scene, Broker, Heard) {
-        let heard = self.load.stop();
-        let problems: Vec<_> = heard.problems.iter().take(3).collect();
+    fn stop_load(self) -> (Fixture, Broker, History) {
+        let history = self.load.stop();
+        let problems: Vec<_> = history.problems.iter().take(3).collect();
         assert!(problems.is_empty(), "{}: a reader saw {problems:?}", self.name);
-        (self.scene, self.broker, heard)
+        (self.fixture, self.broker, history)
     }
 }
 
-/// Starts it again, and looks whether all is there, and more can be written.
-fn check_after_restart(name: &str, scene: &mut Scene, heard: &Heard) {
-    let broker = scene.start().unwrap();
-    let kept = verify(broker.address, heard).unwrap_or_else(|problem| panic!("{name}: {problem}\n{}", scene.tell("")));
-    say(&format!(
+/// Restarts the broker, and checks that all acknowledged data is present and that writes work.
+fn check_after_restart(name: &str, fixture: &mut Fixture, history: &History) {
+    let broker = fixture.start().unwrap();
+    let kept =
+        verify(broker.address, history).unwrap_or_else(|problem| panic!("{name}: {problem}\n{}", fixture.with_log("")));
+    print_status(&format!(
         "{name}: {kept} acknowledged records are there after the restart"
     ));
     assert!(kept > 0);
@@ -127,79 +127,80 @@ fn check_after_restart(name: &str, scene: &mut Scene, heard: &Heard) {
     client
         .produce("steady", 0, batch, crash_tests::client::Acks::All)
         .unwrap();
-    broker.stop(&scene.options).unwrap();
+    broker.stop(&fixture.options).unwrap();
 }
 
 #[test]
-fn a_full_disk_refuses_until_there_is_room() {
+fn full_disk_rejects_writes_until_space_is_freed() {
     let disk = SmallDisk::new(DISK_BYTES).unwrap();
     let test = Test::start("full disk", Some(&disk));
     for _ in 0..2 {
         let filler = disk.fill().unwrap();
-        test.refused_but_readable();
-        test.says(&[&disk.mount_point().display().to_string()]);
-        // The first comes from the check of the reserve, the second from a write that failed.
+        test.await_read_only();
+        test.assert_logged(&[&disk.mount_point().display().to_string()]);
+        // The first message comes from the free space check, the second from a failed write.
         let advice = ["until space is freed", "free disk space; writes then resume"];
-        let log = test.scene.options.log_tail();
+        let log = test.fixture.options.log_tail();
         assert!(advice.iter().any(|text| log.contains(text)), "{log}");
-        std::thread::sleep(WHILE);
+        std::thread::sleep(FAULT_DURATION);
         drop(filler);
-        test.goes_on();
+        test.await_writes_resume();
     }
-    // And killed while it is full.
+    // Finally, kill the broker while the disk is full.
     let filler = disk.fill().unwrap();
-    test.refused_but_readable();
-    let (mut scene, broker, heard) = test.end_load();
+    test.await_read_only();
+    let (mut fixture, broker, history) = test.stop_load();
     broker.kill();
     drop(filler);
-    check_after_restart("full disk", &mut scene, &heard);
+    check_after_restart("full disk", &mut fixture, &history);
 }
 
 #[test]
-fn a_data_directory_below_a_read_only_filesystem_is_as_good() {
+fn starts_with_data_directory_inside_read_only_filesystem() {
     let root = ReadOnlyRoot::new().unwrap();
-    let mut scene = Scene::new(Some(&root.data()), &[], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
-    broker.stop(&scene.options).unwrap();
+    let mut fixture = Fixture::new(Some(&root.data()), &[], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
+    broker.stop(&fixture.options).unwrap();
 }
 
 #[test]
-fn a_disk_that_becomes_read_only_refuses_until_it_is_mended() {
+fn read_only_disk_rejects_writes_until_repaired() {
     let disk = SmallDisk::new(DISK_BYTES).unwrap();
     let test = Test::start("read-only disk", Some(&disk));
-    disk.break_it().unwrap();
-    test.refused_but_readable();
-    test.says(&[&disk.mount_point().display().to_string()]);
-    // A partition that had a sync under way is out of service, another one is refused its writes: there may be only the one kind.
-    let log = test.scene.options.log_tail();
+    disk.trigger_error().unwrap();
+    test.await_read_only();
+    test.assert_logged(&[&disk.mount_point().display().to_string()]);
+    // A partition with an fsync in progress goes offline, and others only reject writes. Either message may appear
+    // alone.
+    let log = test.fixture.options.log_tail();
     assert!(
         log.contains("writes are failing") || log.contains("out of service until a restart"),
         "{log}"
     );
-    assert!(test.is_troubled());
-    let (mut scene, broker, heard) = test.end_load();
+    assert!(test.has_offline_partition());
+    let (mut fixture, broker, history) = test.stop_load();
     broker.kill();
-    let _disk = disk.mend().unwrap();
-    check_after_restart("read-only disk", &mut scene, &heard);
+    let _disk = disk.repair().unwrap();
+    check_after_restart("read-only disk", &mut fixture, &history);
 }
 
-/// A sync that is under way when the filesystem breaks can answer well for what is lost; the disk does not believe it.
+/// An fsync in progress when the filesystem fails can report success for lost data. `RealDisk` must detect that.
 #[test]
-fn what_is_synced_while_the_disk_breaks_is_there() {
-    for round in 0..BREAKS {
+fn data_synced_during_filesystem_failure_survives() {
+    for round in 0..FAILURE_ROUNDS {
         let disk = SmallDisk::new(DISK_BYTES).unwrap();
         let path = |writer: usize| disk.mount_point().join(format!("synced-{writer}"));
         let files: Vec<_> = (0..16).map(|writer| create_durably(&path(writer))).collect();
         let synced: Vec<u64> = std::thread::scope(|scope| {
             let writers: Vec<_> = files
                 .into_iter()
-                .map(|file| scope.spawn(move || append_until_refused(&*file)))
+                .map(|file| scope.spawn(move || append_until_error(&*file)))
                 .collect();
             std::thread::sleep(Duration::from_millis(200));
-            disk.break_it().unwrap();
+            disk.trigger_error().unwrap();
             writers.into_iter().map(|writer| writer.join().unwrap()).collect()
         });
-        let disk = disk.mend().unwrap();
+        let disk = disk.repair().unwrap();
         for (writer, synced) in synced.into_iter().enumerate() {
             let kept = std::fs::metadata(disk.mount_point().join(format!("synced-{writer}")));
             let kept = kept.unwrap().len();
@@ -220,53 +221,53 @@ fn create_durably(path: &Path) -> Arc<dyn DiskFile> {
     file
 }
 
-/// Writes and syncs little by little. How many bytes were synced.
-fn append_until_refused(file: &dyn DiskFile) -> u64 {
-    const PIECE: [u8; 700] = [1; 700];
+/// Appends and syncs small chunks until an error. Returns the number of bytes synced.
+fn append_until_error(file: &dyn DiskFile) -> u64 {
+    const CHUNK: [u8; 700] = [1; 700];
     let mut synced = 0;
-    while write_all_at(file, &[&PIECE], synced)
+    while write_all_at(file, &[&CHUNK], synced)
         .and_then(|()| file.sync_data())
         .is_ok()
     {
-        synced += PIECE.len() as u64;
+        synced += CHUNK.len() as u64;
     }
     synced
 }
 
 #[test]
-fn writes_that_fail_are_refused_and_lose_nothing() {
-    // A disk that breaks, and a quota that is used up.
+fn write_errors_reject_produces_without_data_loss() {
+    // A failing disk, and an exhausted quota.
     for error in ["EIO", "EDQUOT"] {
         let test = Test::start(error, None);
-        assert!(!test.is_troubled());
-        let failing = FailingCalls::of(test.broker.pid(), WRITES, error).unwrap();
-        test.refused_but_readable();
-        test.says(&[&test.scene.options.data_dir.display().to_string()]);
+        assert!(!test.has_offline_partition());
+        let failing = FailingCalls::inject(test.broker.pid(), WRITE_SYSCALLS, error).unwrap();
+        test.await_read_only();
+        test.assert_logged(&[&test.fixture.options.data_dir.display().to_string()]);
         match error {
-            "EDQUOT" => test.says(&["quota"]),
-            _ => assert!(test.is_troubled()),
+            "EDQUOT" => test.assert_logged(&["quota"]),
+            _ => assert!(test.has_offline_partition()),
         }
-        std::thread::sleep(WHILE);
+        std::thread::sleep(FAULT_DURATION);
         drop(failing);
-        test.goes_on();
-        let (mut scene, broker, heard) = test.end_load();
+        test.await_writes_resume();
+        let (mut fixture, broker, history) = test.stop_load();
         broker.kill();
-        check_after_restart(error, &mut scene, &heard);
+        check_after_restart(error, &mut fixture, &history);
     }
 }
 
 #[test]
-fn syncs_that_fail_stop_writes_until_a_restart_and_lose_nothing() {
+fn fsync_errors_block_writes_until_restart_without_data_loss() {
     let test = Test::start("EIO on syncs", None);
-    let failing = FailingCalls::of(test.broker.pid(), SYNCS, "EIO").unwrap();
-    test.refused_but_readable();
-    test.says(&[&test.scene.options.data_dir.display().to_string(), "restart"]);
-    assert!(test.is_troubled());
+    let failing = FailingCalls::inject(test.broker.pid(), SYNC_SYSCALLS, "EIO").unwrap();
+    test.await_read_only();
+    test.assert_logged(&[&test.fixture.options.data_dir.display().to_string(), "restart"]);
+    assert!(test.has_offline_partition());
     drop(failing);
-    // Nobody knows what the disk has: only a restart can tell.
-    std::thread::sleep(WHILE);
-    test.refused_but_readable();
-    let (mut scene, broker, heard) = test.end_load();
+    // After a failed fsync the on-disk state is unknown, so writes stay blocked until a restart.
+    std::thread::sleep(FAULT_DURATION);
+    test.await_read_only();
+    let (mut fixture, broker, history) = test.stop_load();
     broker.kill();
-    check_after_restart("EIO on syncs", &mut scene, &heard);
+    check_after_restart("EIO on syncs", &mut fixture, &history);
 }

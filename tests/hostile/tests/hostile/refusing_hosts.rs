@@ -1,5 +1,5 @@
-//! The real binary on hosts that refuse it something: what is sound stays sound, and goes on by itself. Needs root, and
-//! /dev/fuse.
+//! Resource limits and host faults must not be mistaken for corruption, and the broker must recover from them unaided.
+//! Requires root and /dev/fuse.
 
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use crash_tests::client::{Acks, Connection, EARLIEST, LATEST, NewTopic};
 use crash_tests::ledger::Ledger;
 use crash_tests::payload;
-use crash_tests::scene::Scene;
+use crash_tests::scene::Fixture;
 use hostile_tests::metrics::get;
 use hostile_tests::small_disk::Overlay;
 use power_cut::PowerCutDisk;
 use storage::compression::Codec;
 
 const TIME_MS: i64 = 1_700_000_000_000;
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn produce(client: &mut Connection, topic: &str, partition: i32, first: u64, count: u32) -> Result<i64, String> {
     let batch = payload::batch(1, first, count, None, Codec::None, TIME_MS + first as i64);
@@ -23,22 +23,24 @@ fn produce(client: &mut Connection, topic: &str, partition: i32, first: u64, cou
     produced.map_err(|problem| problem.to_string())
 }
 
-fn soon<T>(what: &str, scene: &Scene, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+fn retry<T>(what: &str, fixture: &Fixture, mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
         match attempt() {
             Ok(value) => return value,
-            Err(problem) if began.elapsed() > SOON => panic!("{}", scene.tell(&format!("{what}: {problem}"))),
+            Err(problem) if began.elapsed() > TIMEOUT => {
+                panic!("{}", fixture.with_log(&format!("{what}: {problem}")))
+            }
             Err(_) => std::thread::sleep(Duration::from_millis(200)),
         }
     }
 }
 
 #[test]
-fn too_few_descriptors_are_no_damage_and_it_goes_on_once_there_are_enough() {
+fn recovers_after_connections_exhaust_file_descriptors() {
     const PARTITIONS: i32 = 120;
-    let mut scene = Scene::new(None, &[], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
+    let mut fixture = Fixture::new(None, &[], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     let topic = NewTopic {
         name: "many",
@@ -47,47 +49,47 @@ fn too_few_descriptors_are_no_damage_and_it_goes_on_once_there_are_enough() {
     };
     client.create_topic(&topic).unwrap();
     for partition in 0..PARTITIONS {
-        soon("the first batch", &scene, || {
+        retry("the first batch", &fixture, || {
             produce(&mut client, "many", partition, 0, 3)
         });
     }
     broker.kill();
-    // Enough to start, and not for all that is asked of it then.
-    scene.options.open_files = Some(100);
-    let broker = scene.start().unwrap();
+    // Enough file descriptors to start, but not for all the connections.
+    fixture.options.open_files = Some(100);
+    let broker = fixture.start().unwrap();
     let crowd: Vec<_> = (0..150)
         .filter_map(|_| TcpStream::connect_timeout(&broker.address, Duration::from_secs(2)).ok())
         .collect();
     std::thread::sleep(Duration::from_secs(5));
     drop(crowd);
-    let mut client = soon("a connection", &scene, || {
+    let mut client = retry("a connection", &fixture, || {
         Connection::open(broker.address).map_err(|problem| problem.to_string())
     });
     for partition in 0..PARTITIONS {
-        let offset = soon("a further batch", &scene, || {
+        let offset = retry("a further batch", &fixture, || {
             produce(&mut client, "many", partition, 3, 1)
         });
         assert!(offset >= 3, "partition {partition} has lost something: {offset}");
         let start = client.list_offset("many", partition, EARLIEST).unwrap();
         assert_eq!(start, 0, "partition {partition}");
     }
-    let log = std::fs::read_to_string(&scene.options.log).unwrap();
+    let log = std::fs::read_to_string(&fixture.options.log).unwrap();
     assert!(
         log.contains("weir.max.partitions is 100000"),
         "{}",
-        scene.tell("no advice")
+        fixture.with_log("no advice")
     );
     for word in ["quarantined", "is damaged", "is corrupt", "until a restart"] {
-        assert!(!log.contains(word), "{}", scene.tell(word));
+        assert!(!log.contains(word), "{}", fixture.with_log(word));
     }
-    broker.stop(&scene.options).unwrap();
+    broker.stop(&fixture.options).unwrap();
 }
 
 #[test]
-fn writes_that_find_no_descriptor_are_refused_until_there_are_some() {
+fn rejects_writes_until_file_descriptors_are_available() {
     const PARTITIONS: i32 = 60;
-    let mut scene = Scene::new(None, &[], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
+    let mut fixture = Fixture::new(None, &[], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     let topic = |name| NewTopic {
         name,
@@ -96,14 +98,14 @@ fn writes_that_find_no_descriptor_are_refused_until_there_are_some() {
     };
     client.create_topic(&topic("many")).unwrap();
     for partition in 0..PARTITIONS {
-        soon("the first batch", &scene, || {
+        retry("the first batch", &fixture, || {
             produce(&mut client, "many", partition, 0, 3)
         });
     }
-    broker.stop(&scene.options).unwrap();
-    // Not all of the partitions' files stay open.
-    scene.options.open_files = Some(100);
-    let broker = scene.start().unwrap();
+    broker.stop(&fixture.options).unwrap();
+    // Too few file descriptors to keep every partition's files open.
+    fixture.options.open_files = Some(100);
+    let broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     let limit = |files: u32| {
         let pid = broker.pid().to_string();
@@ -113,23 +115,23 @@ fn writes_that_find_no_descriptor_are_refused_until_there_are_some() {
         assert!(limited.unwrap().success());
     };
     limit(10);
-    // A few: of many, the whole filesystem is synced, and that opens none.
+    // Stop after a few failures: with many dirty partitions the broker uses syncfs, which opens no file.
     let refused = (0..PARTITIONS).filter(|partition| produce(&mut client, "many", *partition, 3, 1).is_err());
-    assert_eq!(refused.take(3).count(), 3, "{}", scene.tell("nothing is refused"));
-    // What was refused is tried again meanwhile, and flushed.
+    assert_eq!(refused.take(3).count(), 3, "{}", fixture.with_log("nothing is refused"));
+    // Give the broker time to retry and flush the failed partitions.
     std::thread::sleep(Duration::from_secs(5));
     limit(100);
     for partition in 0..PARTITIONS {
-        soon("a further batch", &scene, || {
+        retry("a further batch", &fixture, || {
             produce(&mut client, "many", partition, 4, 1)
         });
     }
-    soon("another topic", &scene, || {
+    retry("another topic", &fixture, || {
         client
             .create_topic(&topic("another"))
             .map_err(|problem| problem.to_string())
     });
-    let log = std::fs::read_to_string(&scene.options.log).unwrap();
+    let log = std::fs::read_to_string(&fixture.options.log).unwrap();
     for word in [
         "quarantined",
         "is damaged",
@@ -137,16 +139,16 @@ fn writes_that_find_no_descriptor_are_refused_until_there_are_some() {
         "until a restart",
         "out of service",
     ] {
-        assert!(!log.contains(word), "{}", scene.tell(word));
+        assert!(!log.contains(word), "{}", fixture.with_log(word));
     }
-    broker.stop(&scene.options).unwrap();
+    broker.stop(&fixture.options).unwrap();
 }
 
 #[test]
-fn a_limit_of_file_sizes_refuses_writes_until_it_is_raised() {
+fn file_size_limit_rejects_writes_until_raised() {
     const LIMIT: u64 = 4 << 20;
-    let mut scene = Scene::new(None, &[], Ledger::default()).unwrap();
-    let mut broker = scene.start().unwrap();
+    let mut fixture = Fixture::new(None, &[], Ledger::default()).unwrap();
+    let mut broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     let topic = NewTopic {
         name: "long",
@@ -154,7 +156,7 @@ fn a_limit_of_file_sizes_refuses_writes_until_it_is_raised() {
         configs: &[],
     };
     client.create_topic(&topic).unwrap();
-    soon("the first batch", &scene, || produce(&mut client, "long", 0, 0, 3));
+    retry("the first batch", &fixture, || produce(&mut client, "long", 0, 0, 3));
     let limit = |bytes: &str| {
         let pid = broker.pid().to_string();
         let limited = std::process::Command::new("prlimit")
@@ -169,7 +171,7 @@ fn a_limit_of_file_sizes_refuses_writes_until_it_is_raised() {
     assert!(
         refused.is_some_and(|it| it.contains("56")),
         "{}",
-        scene.tell("it is not refused as on a full disk")
+        fixture.with_log("it is not refused as on a full disk")
     );
     let told = get(broker.admin, "/readyz").unwrap();
     assert!(
@@ -177,23 +179,23 @@ fn a_limit_of_file_sizes_refuses_writes_until_it_is_raised() {
         "{told}"
     );
     limit("unlimited");
-    // No client has to try.
-    soon("no trouble", &scene, || match get(broker.admin, "/readyz")? {
+    // The partition recovers without a client request.
+    retry("no trouble", &fixture, || match get(broker.admin, "/readyz")? {
         told if told.contains("long-0") => Err(told),
         _ => Ok(()),
     });
     produce(&mut client, "long", 0, LIMIT * 2, 1).unwrap();
-    assert_eq!(broker.ended(), None);
-    broker.stop(&scene.options).unwrap();
+    assert_eq!(broker.unexpected_exit(), None);
+    broker.stop(&fixture.options).unwrap();
 }
 
 #[test]
-fn a_sector_of_an_index_that_cannot_be_read_ends_nothing() {
+fn rebuilds_index_with_unreadable_sector() {
     const BATCHES: u64 = 600;
     let disk = PowerCutDisk::new(256 << 20).unwrap();
     let data_dir = disk.mount_point().join("data");
-    let mut scene = Scene::new(Some(&data_dir), &[], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
+    let mut fixture = Fixture::new(Some(&data_dir), &[], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     let topic = NewTopic {
         name: "indexed",
@@ -202,12 +204,12 @@ fn a_sector_of_an_index_that_cannot_be_read_ends_nothing() {
     };
     client.create_topic(&topic).unwrap();
     for number in 0..BATCHES {
-        soon("a batch", &scene, || {
+        retry("a batch", &fixture, || {
             produce(&mut client, "indexed", 0, number * 10, 10)
         });
     }
     let end = client.list_offset("indexed", 0, LATEST).unwrap();
-    broker.stop(&scene.options).unwrap();
+    broker.stop(&fixture.options).unwrap();
 
     let partition = data_dir.join("indexed-0");
     let indexes: Vec<PathBuf> = std::fs::read_dir(&partition)
@@ -218,39 +220,39 @@ fn a_sector_of_an_index_that_cannot_be_read_ends_nothing() {
         .collect();
     assert!(indexes.len() >= 4, "{indexes:?}");
     for path in &indexes {
-        // Nobody else has to sync an index.
-        forget(path);
+        // The broker need not sync indexes, so flush this one to the device first.
+        evict_from_cache(path);
         let content = std::fs::read(path).unwrap();
         let lost = disk.lose(&content[..content.len().min(4096)]).unwrap();
         assert!(lost >= 1, "{} is not on the device", path.display());
-        forget(path);
+        evict_from_cache(path);
         assert!(std::fs::read(path).is_err(), "{} can still be read", path.display());
     }
-    let mut broker = scene.start().unwrap();
+    let mut broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     for at in (0..BATCHES).step_by(23) {
         let timestamp = TIME_MS + at as i64 * 10;
-        let found = soon("a look-up by time", &scene, || {
+        let found = retry("a look-up by time", &fixture, || {
             let found = client.list_offset("indexed", 0, timestamp);
             found.map_err(|problem| problem.to_string())
         });
         assert!(found <= at as i64 * 10 && found >= 0, "{found} for batch {at}");
     }
     assert_eq!(client.list_offset("indexed", 0, LATEST).unwrap(), end);
-    assert_eq!(broker.ended(), None);
-    // They were made anew, elsewhere on the disk.
-    broker.stop(&scene.options).unwrap();
-    let log = std::fs::read_to_string(&scene.options.log).unwrap();
+    assert_eq!(broker.unexpected_exit(), None);
+    // The indexes were rebuilt in other disk blocks.
+    broker.stop(&fixture.options).unwrap();
+    let log = std::fs::read_to_string(&fixture.options.log).unwrap();
     assert!(
         log.contains("rebuilt the indexes of a segment"),
         "{}",
-        scene.tell("not so")
+        fixture.with_log("not so")
     );
-    assert!(!log.contains("quarantined"), "{}", scene.tell("quarantined"));
+    assert!(!log.contains("quarantined"), "{}", fixture.with_log("quarantined"));
 }
 
-/// Has the system forget a file's pages: it keeps those that it is busy with, so it is asked until they are gone.
-fn forget(path: &std::path::Path) {
+/// Syncs a file and evicts it from the page cache. Retries, because the kernel keeps busy pages.
+fn evict_from_cache(path: &std::path::Path) {
     let file = std::fs::File::open(path).unwrap();
     file.sync_all().unwrap();
     let is_forgotten = (0..1_000).any(|_| {
@@ -264,32 +266,32 @@ fn forget(path: &std::path::Path) {
 }
 
 #[test]
-fn a_topic_in_the_lower_layer_of_an_overlay_can_be_deleted_and_made_again() {
+fn topic_in_overlay_lower_layer_can_be_deleted_and_recreated() {
     let mut overlay = Overlay::new().unwrap();
     let topic = NewTopic {
         name: "layered",
         partitions: 2,
         configs: &[],
     };
-    let mut scene = Scene::new(Some(&overlay.lower().join("data")), &[], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
+    let mut fixture = Fixture::new(Some(&overlay.lower().join("data")), &[], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
     let mut client = Connection::open(broker.address).unwrap();
     client.create_topic(&topic).unwrap();
-    soon("a batch", &scene, || produce(&mut client, "layered", 0, 0, 5));
-    broker.stop(&scene.options).unwrap();
+    retry("a batch", &fixture, || produce(&mut client, "layered", 0, 0, 5));
+    broker.stop(&fixture.options).unwrap();
 
     overlay.mount().unwrap();
-    scene.options.data_dir = overlay.merged().join("data");
+    fixture.options.data_dir = overlay.merged().join("data");
     for _ in 0..2 {
-        let broker = scene.start().unwrap();
+        let broker = fixture.start().unwrap();
         let mut client = Connection::open(broker.address).unwrap();
         client.delete_topic("layered").unwrap();
         client.create_topic(&topic).unwrap();
-        let offset = soon("a batch of the new topic", &scene, || {
+        let offset = retry("a batch of the new topic", &fixture, || {
             produce(&mut client, "layered", 0, 0, 5)
         });
         assert_eq!(offset, 0);
         assert_eq!(client.list_offset("layered", 0, LATEST).unwrap(), 5);
-        broker.stop(&scene.options).unwrap();
+        broker.stop(&fixture.options).unwrap();
     }
 }

@@ -1,4 +1,5 @@
-//! A stop keeps its ten seconds and is in order, whatever clients have under way; and what the log says meanwhile.
+//! Shutdown must finish cleanly within ten seconds, whatever requests are in flight. Also tests the broker's log
+//! messages.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -7,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use crash_tests::client::{Acks, Connection, NewTopic};
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Scene;
-use crash_tests::summary::say;
+use crash_tests::scene::Fixture;
+use crash_tests::summary::print_status;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -17,13 +18,12 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
 const TOPIC: &str = "long";
-/// Together more than the kernel's buffers take.
+/// The batches total more than the kernel's socket buffers hold.
 const BATCHES: usize = 60;
-const BATCH: usize = 900_000;
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+const BATCH_BYTES: usize = 900_000;
+const MAX_SHUTDOWN_TIME: Duration = Duration::from_secs(10);
 
-/// A topic of many bytes.
-fn fill(address: SocketAddr) {
+fn create_large_topic(address: SocketAddr) {
     let mut client = Connection::open(address).unwrap();
     let topic = NewTopic {
         name: TOPIC,
@@ -31,7 +31,7 @@ fn fill(address: SocketAddr) {
         configs: &[],
     };
     client.create_topic(&topic).unwrap();
-    let value = vec![b'x'; BATCH];
+    let value = vec![b'x'; BATCH_BYTES];
     let batch: Bytes = BatchBuilder::new(Codec::None)
         .push(-1, None, Some(&value), &[])
         .build()
@@ -42,8 +42,8 @@ fn fill(address: SocketAddr) {
     }
 }
 
-/// A Fetch 4 of the topic: at once and all, or of what is still to come.
-fn fetch(offset: i64, least: i32) -> Vec<u8> {
+/// The body of a Fetch v4 request with no size or wait limit.
+fn fetch(offset: i64, min_bytes: i32) -> Vec<u8> {
     let partition = [&0_i32.to_be_bytes()[..], &offset.to_be_bytes(), &i32::MAX.to_be_bytes()].concat();
     let topic = [
         &4_i16.to_be_bytes()[..],
@@ -52,18 +52,18 @@ fn fetch(offset: i64, least: i32) -> Vec<u8> {
         &partition,
     ]
     .concat();
-    let head = [-1_i32, i32::MAX, least, i32::MAX].map(i32::to_be_bytes).concat();
+    let head = [-1_i32, i32::MAX, min_bytes, i32::MAX].map(i32::to_be_bytes).concat();
     [&head[..], &[0], &1_i32.to_be_bytes(), &topic].concat()
 }
 
 #[test]
-fn long_requests_do_not_hold_a_stop_up() {
-    // A new group's first member waits so long for others.
+fn long_requests_do_not_delay_shutdown() {
+    // Keeps the JoinGroup of a new group pending.
     let settings = [("group.initial.rebalance.delay.ms", "60000")];
-    let mut scene = Scene::new(None, &settings, Ledger::default()).unwrap();
+    let mut fixture = Fixture::new(None, &settings, Ledger::default()).unwrap();
     let mut signals = [Signal::HUP, Signal::TERM, Signal::INT].into_iter().peekable();
-    let broker = scene.start().unwrap();
-    fill(broker.address);
+    let broker = fixture.start().unwrap();
+    create_large_topic(broker.address);
     let mut running = Some(broker);
     while let (Some(broker), Some(signal)) = (running.take(), signals.next()) {
         let raw = |frame: &[u8]| {
@@ -72,7 +72,7 @@ fn long_requests_do_not_hold_a_stop_up() {
             stream
         };
         let framed = |body: &[u8]| hostile_tests::raw::frame(ApiKey::Fetch, 4, body);
-        // Answers that nobody reads; a wait for more; half a request, of which more keeps coming; a member that waits.
+        // In flight: unread responses, a long-polling fetch, a slowly arriving request, and a pending JoinGroup.
         let _unread = raw(&framed(&fetch(0, 0)).repeat(20));
         let _waiting = raw(&framed(&fetch(BATCHES as i64, 1)));
         let mut upload = raw(&[&50_000_000_i32.to_be_bytes()[..], &[0; 6]].concat());
@@ -93,27 +93,31 @@ fn long_requests_do_not_hold_a_stop_up() {
         });
         std::thread::sleep(Duration::from_millis(300));
         let asked = Instant::now();
-        broker.stop_by(signal, &scene.options).unwrap();
+        broker.stop_with(signal, &fixture.options).unwrap();
         let took = asked.elapsed();
         uploading.join().unwrap();
-        say(&format!("{signal:?}: stopped in {took:?}"));
-        assert!(took < STOP_WITHIN, "{signal:?}: {took:?}; {}", scene.tell(""));
-        running = signals.peek().map(|_| scene.start().unwrap());
+        print_status(&format!("{signal:?}: stopped in {took:?}"));
+        assert!(
+            took < MAX_SHUTDOWN_TIME,
+            "{signal:?}: {took:?}; {}",
+            fixture.with_log("")
+        );
+        running = signals.peek().map(|_| fixture.start().unwrap());
     }
-    let log = std::fs::read_to_string(&scene.options.log).unwrap();
+    let log = std::fs::read_to_string(&fixture.options.log).unwrap();
     assert!(!log.contains("shutdown timed out and is aborted"), "{log}");
     assert!(!log.contains("runs crash recovery"), "{log}");
     assert!(!log.contains("as after a kill"), "{log}");
 }
 
 #[test]
-fn the_log_names_who_came_and_what_they_changed() {
-    let mut scene = Scene::new(None, &[], Ledger::default()).unwrap();
-    let broker = scene.start().unwrap();
+fn logs_wrong_protocol_connections_and_topic_changes() {
+    let mut fixture = Fixture::new(None, &[], Ledger::default()).unwrap();
+    let broker = fixture.start().unwrap();
     for _ in 0..3 {
         let mut client = std::net::TcpStream::connect(broker.address).unwrap();
         client.write_all(&[0x16, 3, 1, 0, 200, 1, 0, 0]).unwrap();
-        // Until it is closed.
+        // Read until the broker closes the connection.
         let _ = std::io::copy(&mut client, &mut std::io::sink());
     }
     let mut client = std::net::TcpStream::connect(broker.admin).unwrap();
@@ -130,8 +134,8 @@ fn the_log_names_who_came_and_what_they_changed() {
     client.create_topic(&topic).unwrap();
     client.create_partitions("named", 3).unwrap();
     client.delete_topic("named").unwrap();
-    broker.stop(&scene.options).unwrap();
-    let log = std::fs::read_to_string(&scene.options.log).unwrap();
+    broker.stop(&fixture.options).unwrap();
+    let log = std::fs::read_to_string(&fixture.options.log).unwrap();
     let lines = |text: &str| log.lines().filter(|line| line.contains(text)).count();
     for text in [
         "the client speaks TLS",

@@ -1,9 +1,8 @@
 //! The program that the self test runs under power cuts: `power-cut-writer DIR COUNT sync|no-dir-sync|no-sync`.
 //!
-//! For each number it makes a file of its own (written under a temporary name and renamed) and appends a line to one
-//! file for all, then says the number on standard output and waits for a line on standard input, so that the reader
-//! notes the place in the log before the next number's syncs move it. With `sync` both files and the directory are
-//! synced before, with `no-dir-sync` only the files.
+//! For each number, it writes a new file (under a temporary name, then renamed) and appends a line to a shared file. It
+//! then prints the number and waits for a line on stdin, so that the test can record the cut point before the next
+//! syncs. `sync` syncs both files and the directory before printing, and `no-dir-sync` only the files.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

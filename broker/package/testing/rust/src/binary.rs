@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::StartError;
 
-/// The one asked for, the one that `WEIR_BIN` names, the one in this package, or the one on `PATH`.
+/// Tries the given path, `WEIR_BIN`, the bundled binary and `PATH`, in that order.
 pub(crate) fn find(binary: Option<&Path>) -> Result<PathBuf, StartError> {
     if let Some(path) = binary {
         return existing("the given path", path);
@@ -20,8 +20,7 @@ pub(crate) fn find(binary: Option<&Path>) -> Result<PathBuf, StartError> {
     });
     #[cfg(not(carries_broker))]
     on_path().ok_or_else(|| {
-        let text =
-            "the broker's binary `weir` is not on PATH, and this package was built without it: install Weir, or \
+        let text = "the broker's binary `weir` is not on PATH, and this package was built without it: install Weir, or \
                     set WEIR_BIN to the path of the binary";
         StartError::NoBinary(text.to_owned())
     })
@@ -45,18 +44,18 @@ fn on_path() -> Option<PathBuf> {
 
 #[cfg(carries_broker)]
 mod carried {
-    use std::fs::{create_dir_all, metadata, rename, DirBuilder, File};
+    use std::fs::{DirBuilder, File, create_dir_all, metadata, rename};
     use std::io::{self, Write as _};
     use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
     use std::path::{Path, PathBuf};
     use std::{env, process};
 
     static CONTENT: &[u8] = include_bytes!("../binary/weir");
-    /// Of the copy; another for each content.
+    /// File name of the unpacked binary, unique to its content.
     static NAME: &str = include_str!("../binary/name");
 
-    /// A program has to be a file: one in the user's cache, or, where no cache can be written, among the temporary files. The
-    /// caller lets one thread do this at a time.
+    /// Writes the bundled binary to the user's cache directory, or to a temporary directory if that fails. The caller
+    /// must serialize calls.
     pub(super) fn unpack() -> io::Result<PathBuf> {
         let unpacked = cache().and_then(|folder| {
             create_dir_all(&folder)?;
@@ -75,11 +74,11 @@ mod carried {
         Ok(cache.join("weir"))
     }
 
-    /// One that nobody else can put a program into.
+    /// Returns a temporary directory that no other user can write to.
     fn own_temporary_folder() -> io::Result<PathBuf> {
         let user = metadata("/proc/self")?.uid();
         let folder = env::temp_dir().join(format!("weir-{user}"));
-        // It may be there.
+        // The directory may already exist.
         let _ = DirBuilder::new().mode(0o700).create(&folder);
         let about = metadata(&folder)?;
         if about.uid() != user || about.mode() & 0o022 != 0 {
@@ -101,7 +100,7 @@ mod carried {
                 .open(&part)?;
             file.write_all(CONTENT)?;
             drop(file);
-            // As a whole, for others may look at the same moment.
+            // Rename atomically, because other processes may look for the binary concurrently.
             rename(part, &path)?;
         }
         Ok(path)

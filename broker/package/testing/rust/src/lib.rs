@@ -1,5 +1,5 @@
-//! A Kafka-compatible broker for a test, on a free port of the loopback. It keeps its data in memory, and stops when it is
-//! dropped, or with this process, however that ends.
+//! Starts a Kafka-compatible broker for a test, on a free loopback port. The broker keeps its data in memory, and stops
+//! when its handle is dropped or this process exits for any reason.
 //!
 //! ```no_run
 //! let weir = weir_testing::start();
@@ -21,19 +21,20 @@ use std::time::{Duration, Instant};
 use output::Output;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Until a broker that was told to stop is killed.
+/// How long to wait for a graceful shutdown before killing the broker.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two looks at the broker.
+/// Polling interval during startup and shutdown.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// One at a time: a process that begins while another thread unpacks the binary would keep that from being started.
+/// Serializes launches. A process forked while another thread unpacks the binary would hold it open for writing, which
+/// prevents executing it.
 static LAUNCHING: Mutex<()> = Mutex::new(());
 
-/// Starts a broker; it serves when this returns.
+/// Starts a broker and waits until it is ready.
 ///
 /// # Panics
 ///
-/// Where it does not start, with its log.
+/// If the broker fails to start. The message includes its log.
 #[must_use = "the broker stops when it is dropped"]
 pub fn start() -> Weir {
     match Settings::new().start() {
@@ -42,7 +43,7 @@ pub fn start() -> Weir {
     }
 }
 
-/// What a broker is started with.
+/// A builder for a broker with custom settings.
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     binary: Option<PathBuf>,
@@ -50,7 +51,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The defaults.
+    /// Returns the default settings.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -63,19 +64,19 @@ impl Settings {
         self
     }
 
-    /// The path of the broker's binary. Without it, the binary is the one that `WEIR_BIN` names, the one in this package, or the one
-    /// on `PATH`.
+    /// Sets the path of the broker binary. The default is `WEIR_BIN`, then the binary bundled in this package, then
+    /// `weir` on `PATH`.
     #[must_use]
     pub fn binary(mut self, path: impl Into<PathBuf>) -> Self {
         self.binary = Some(path.into());
         self
     }
 
-    /// Starts a broker; it serves when this returns.
+    /// Starts a broker and waits until it is ready.
     ///
     /// # Errors
     ///
-    /// Where there is no binary, or the broker does not serve; the error has its log.
+    /// If no binary is found, or the broker does not become ready. The error then includes its log.
     pub fn start(&self) -> Result<Weir, StartError> {
         let output = Output::new().map_err(StartError::System)?;
         let process = self.launch(&output)?;
@@ -94,7 +95,7 @@ impl Settings {
         Command::new(binary::find(self.binary.as_deref())?)
             .args(["serve", "--ephemeral", "--stop-with-stdin"])
             .args(&self.arguments)
-            // Ctrl-C ends the tests, whose last steps may still need the broker.
+            // A separate process group keeps Ctrl-C from stopping the broker, which the tests' cleanup may still need.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(output.writer().map_err(StartError::System)?)
@@ -104,17 +105,17 @@ impl Settings {
     }
 }
 
-/// Why there is no broker.
+/// Why the broker failed to start.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum StartError {
-    /// There is no binary; the text says where it was looked for.
+    /// No binary was found. The message names the locations searched.
     NoBinary(String),
-    /// The system refused a file or a process.
+    /// Creating a file or the process failed.
     System(io::Error),
-    /// The broker ended, and printed this.
+    /// The broker exited during startup. Contains its exit status and log.
     Ended(ExitStatus, String),
-    /// The broker does not serve in time, and printed this.
+    /// The broker did not become ready in time. Contains its log.
     Late(String),
 }
 
@@ -131,10 +132,10 @@ impl Display for StartError {
 
 impl std::error::Error for StartError {}
 
-/// A broker that runs, until this is dropped.
+/// A running broker, stopped on drop.
 #[derive(Debug)]
 pub struct Weir {
-    /// It stops when its standard input closes, of which this process holds the other end.
+    /// The broker stops when this process closes the pipe to its stdin.
     process: Child,
     output: Output,
     bootstrap_servers: String,
@@ -142,19 +143,19 @@ pub struct Weir {
 }
 
 impl Weir {
-    /// What clients take as `bootstrap.servers`: `127.0.0.1:PORT`.
+    /// The value for a client's `bootstrap.servers`: `127.0.0.1:PORT`.
     #[must_use]
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
     }
 
-    /// Where `/readyz` and `/metrics` are.
+    /// The base URL of `/readyz` and `/metrics`.
     #[must_use]
     pub fn admin_url(&self) -> &str {
         &self.admin_url
     }
 
-    /// The number of its process.
+    /// The broker's process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.process.id()
@@ -190,7 +191,7 @@ impl Drop for Weir {
         let deadline = Instant::now() + STOP_TIMEOUT;
         while matches!(self.process.try_wait(), Ok(None)) {
             if Instant::now() > deadline {
-                // It may end at this moment.
+                // Ignore errors: the process may have just exited.
                 let _ = self.process.kill();
                 let _ = self.process.wait();
                 return;
@@ -200,7 +201,7 @@ impl Drop for Weir {
     }
 }
 
-/// The addresses in the line that says that the broker serves, once it is whole.
+/// Parses the Kafka and admin addresses from the ready line, once that line is complete.
 fn ready(log: &str) -> Option<(&str, &str)> {
     let line = log
         .split_inclusive('\n')

@@ -1,6 +1,6 @@
-//! What the broker prints: a file without a name, which nobody has to read or remove.
+//! Captures the broker's output in an unlinked file, which needs no draining or cleanup.
 
-use std::fs::{remove_file, File};
+use std::fs::{File, remove_file};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,7 +32,7 @@ impl Output {
     pub(crate) fn read(&self) -> String {
         let length = self.0.metadata().map_or(0, |file| file.len());
         let mut content = vec![0; usize::try_from(length).unwrap_or(0)];
-        // At a position of its own: the broker writes at the end.
+        // A positional read leaves the file offset, shared with the broker, unchanged.
         let read = self.0.read_at(&mut content, 0).unwrap_or(0);
         String::from_utf8_lossy(&content[..read]).into_owned()
     }

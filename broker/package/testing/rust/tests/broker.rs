@@ -1,17 +1,17 @@
-//! The crate with a real broker and a real client.
+//! Tests the crate with a real broker and Kafka client.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rskafka::client::partition::{Compression, UnknownTopicHandling};
 use rskafka::client::ClientBuilder;
+use rskafka::client::partition::{Compression, UnknownTopicHandling};
 use rskafka::record::Record;
 use weir_testing::{Settings, StartError};
 
 #[tokio::test]
-async fn a_record_comes_back() {
+async fn produces_and_fetches_a_record() {
     let weir = weir_testing::start();
     let client = ClientBuilder::new(vec![weir.bootstrap_servers().to_owned()]);
     let client = client.build().await.unwrap();
@@ -40,7 +40,7 @@ async fn a_record_comes_back() {
 }
 
 #[test]
-fn tests_in_parallel_have_brokers_of_their_own() {
+fn brokers_start_in_parallel() {
     let start = || weir_testing::start().bootstrap_servers().to_owned();
     std::thread::scope(|scope| {
         for started in [(); 4].map(|()| scope.spawn(start)) {
@@ -50,19 +50,19 @@ fn tests_in_parallel_have_brokers_of_their_own() {
 }
 
 #[test]
-fn a_start_that_fails_shows_the_log() {
+fn start_error_includes_broker_log() {
     let failed = Settings::new().set("num.partitions", "many").start();
     assert!(matches!(failed, Err(StartError::Ended(_, log)) if log.contains("num.partitions")));
 }
 
 #[test]
-fn a_missing_binary_is_named() {
+fn missing_binary_error_includes_path() {
     let failed = Settings::new().binary("/no/such/weir").start();
     assert!(matches!(failed, Err(StartError::NoBinary(text)) if text.contains("/no/such/weir")));
 }
 
 #[test]
-fn a_dropped_broker_is_gone() {
+fn drop_stops_the_broker() {
     let weir = weir_testing::start();
     let process = format!("/proc/{}", weir.pid());
     assert!(Path::new(&process).exists());
@@ -72,7 +72,7 @@ fn a_dropped_broker_is_gone() {
 
 const AS_KILLED: &str = "WEIR_TESTING_AS_KILLED";
 
-/// Is a test that is killed where the variable says so, and nothing else.
+/// The child process of `broker_exits_when_test_process_is_killed`. Does nothing unless `AS_KILLED` is set.
 #[test]
 fn killed() {
     if std::env::var_os(AS_KILLED).is_some() {
@@ -83,7 +83,7 @@ fn killed() {
 }
 
 #[test]
-fn the_broker_goes_with_a_killed_test() {
+fn broker_exits_when_test_process_is_killed() {
     use std::io::{BufRead as _, BufReader};
     let mut test = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "killed", "--nocapture"])

@@ -1,4 +1,4 @@
-//! Where consumers read, and what they are never shown.
+//! Fetching from followers, and the prevention of stale reads.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -7,10 +7,12 @@ use crash_tests::client::{Acks, ClientError, EARLIEST};
 use crash_tests::cluster::{Cluster, Setting};
 use kafka_protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
 
-use super::{TOPIC, await_in_sync, await_leader, batch, code_of, create, fetch, name, produce, without_rebalancing};
+use super::{
+    TOPIC, await_in_sync, await_leader, batch, create, error_code, fetch, produce, topic_name, without_rebalancing,
+};
 
-/// Racks `a`, `a`, `b`, `b`.
-fn in_racks(id: i32) -> Vec<Setting> {
+/// Puts brokers 1 and 2 in rack `a`, and 3 and 4 in rack `b`.
+fn rack_settings(id: i32) -> Vec<Setting> {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     vec![
         ("broker.rack", if id <= 2 { "a" } else { "b" }.to_owned()),
@@ -22,8 +24,8 @@ fn in_racks(id: i32) -> Vec<Setting> {
 }
 
 #[test]
-fn replicas_are_spread_over_racks_and_read_in_their_own() {
-    let cluster = Cluster::start(4, in_racks);
+fn replica_placement_and_fetching_are_rack_aware() {
+    let cluster = Cluster::start(4, rack_settings);
     create(&cluster, TOPIC, 8, 2, &[]);
     let topic = cluster.await_topic(1, TOPIC, "all are led", |topic| {
         let partitions = &topic.partitions;
@@ -39,18 +41,18 @@ fn replicas_are_spread_over_racks_and_read_in_their_own() {
     let follower = replicas.iter().find(|id| id.0 != leader).expect("there are two").0;
     let rack = |id: i32| if id <= 2 { "a" } else { "b" };
     let mut connection = cluster.connect(leader);
-    cluster.await_that("it takes batches", || {
+    cluster.wait_until("it takes batches", || {
         let produced = connection.produce(TOPIC, 0, batch(0), Acks::All);
         produced.map_err(|error| error.to_string())
     });
-    // Who is in the leader's rack, or in none, stays there.
+    // The leader serves consumers in its own rack, without a rack, or in a rack without a replica.
     for near in [rack(leader), "", "c"] {
         let (data, _) = fetch(&cluster, leader, 0, near);
         assert_eq!((data.error_code, data.preferred_read_replica.0), (0, -1), "{near}");
         assert!(data.records.is_some_and(|records| !records.is_empty()));
     }
-    // A new topic's replicas count as in sync before its leader has heard them.
-    let data = cluster.await_that("the leader names its follower", || {
+    // Retry, because a new topic's replicas are in the ISR before they have contacted the leader.
+    let data = cluster.wait_until("the leader names its follower", || {
         let (data, answer) = fetch(&cluster, leader, 0, rack(follower));
         assert_eq!(data.error_code, 0, "{answer:?}");
         let is_named = data.preferred_read_replica.0 == follower;
@@ -66,14 +68,15 @@ fn replicas_are_spread_over_racks_and_read_in_their_own() {
         }
         assert!(begun.elapsed() < Duration::from_secs(10), "the follower has nothing");
     }
-    // At its end it waits for more; what lies beyond is for the leader to judge.
+    // A follower waits at its log end and returns OFFSET_NOT_AVAILABLE beyond it. Only the leader returns
+    // OFFSET_OUT_OF_RANGE.
     assert_eq!(fetch(&cluster, follower, 1, rack(follower)).0.error_code, 0);
     assert_eq!(fetch(&cluster, follower, 50, rack(follower)).0.error_code, 78);
     assert_eq!(fetch(&cluster, leader, 50, rack(follower)).0.error_code, 1);
 
-    // Of four nodes three vote on the metadata.
+    // Three of the four nodes are metadata voters.
     let asked = describe_quorum_request::TopicData::default()
-        .with_topic_name(name("__cluster_metadata"))
+        .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![asked]);
     let begun = Instant::now();
@@ -96,7 +99,7 @@ fn replicas_are_spread_over_racks_and_read_in_their_own() {
 }
 
 #[test]
-fn who_may_have_been_deposed_answers_nothing_that_could_be_old() {
+fn isolated_leader_serves_no_stale_reads() {
     let cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
     await_in_sync(&cluster, 1, 3);
@@ -135,21 +138,22 @@ fn who_may_have_been_deposed_answers_nothing_that_could_be_old() {
     }
     others(coordinator).for_each(|id| cluster.resume(id));
 
-    // Nor does a leader that nobody confirms send a consumer back, who may have been further at the next one.
+    // An unconfirmed leader must not return OFFSET_OUT_OF_RANGE: the consumer may have read further from a newer
+    // leader.
     let leader = await_leader(&cluster);
     others(leader).for_each(|id| cluster.pause(id));
     assert_eq!(fetch(&cluster, leader, 50, "").0.error_code, 6);
     others(leader).for_each(|id| cluster.resume(id));
 
-    // A producer is told soon that nobody knows what becomes of its batch.
+    // A producer gets REQUEST_TIMED_OUT (outcome unknown) well before its own timeout.
     let leader = await_leader(&cluster);
     let mut connection = cluster.connect(leader);
     others(leader).for_each(|id| cluster.pause(id));
     let begun = Instant::now();
-    assert_eq!(code_of(&produce(&mut connection, 0, 60_000)), 7);
+    assert_eq!(error_code(&produce(&mut connection, 0, 60_000)), 7);
     assert!(begun.elapsed() < Duration::from_secs(30), "{:?}", begun.elapsed());
     others(leader).for_each(|id| cluster.resume(id));
-    // All goes on, and nothing was forgotten.
+    // The cluster recovers with the committed offset intact.
     let begun = Instant::now();
     loop {
         let of_any = |id: i32| {

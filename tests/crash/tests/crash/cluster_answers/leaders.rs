@@ -1,4 +1,4 @@
-//! Who leads, as each broker tells it: also one that hears few of the others, or none.
+//! The leaders that brokers report, including brokers that are partly or fully isolated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,13 +8,14 @@ use crash_tests::cluster::{Cluster, without_tie_breakers};
 use kafka_protocol::messages::MetadataRequest;
 
 use super::{
-    TOPIC, await_in_sync, await_leader, code_of, create, elect, fetch, fetch_by, produce, without_rebalancing,
+    TOPIC, await_in_sync, await_leader, create, elect_leader, error_code, fetch, fetch_by_topic_id, produce,
+    without_rebalancing,
 };
 
 #[test]
-fn who_asks_the_wrong_broker_is_told_the_leader() {
+fn not_leader_error_includes_leader_hint() {
     let cluster = Cluster::start(3, without_rebalancing);
-    // Of the first partition's replicas each broker has one; of a topic without other replicas two have none.
+    // With replication factor 3 the other brokers are followers. With 1 they have no replica.
     for replicas in [3, 1] {
         create(&cluster, TOPIC, 1, replicas, &[]);
         let partition = await_in_sync(&cluster, 1, replicas as usize);
@@ -26,7 +27,7 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
             });
             let answer = produce(&mut cluster.connect(other), 0, 1_000);
             let hint = &answer.responses[0].partition_responses[0].current_leader;
-            assert_eq!(code_of(&answer), 6, "{answer:?}");
+            assert_eq!(error_code(&answer), 6, "{answer:?}");
             assert_eq!((hint.leader_id.0, hint.leader_epoch), (leader, partition.leader_epoch));
             let endpoint = &answer.node_endpoints[0];
             let port = i32::from(cluster.address(leader).port());
@@ -42,7 +43,7 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
                 );
             }
             let missing = produce(&mut cluster.connect(other), 9, 1_000);
-            assert_eq!(code_of(&missing), 3, "there is no such partition: {missing:?}");
+            assert_eq!(error_code(&missing), 3, "there is no such partition: {missing:?}");
         }
         cluster.connect(1).delete_topic(TOPIC).expect("it is there");
         cluster.await_topic(1, TOPIC, "it is gone", |topic| topic.error_code == 3);
@@ -50,20 +51,20 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
     cluster.stop();
 }
 
-/// librdkafka leaves a wrong broker only when it is told of another leader than the last time.
+/// librdkafka leaves the wrong broker only if Metadata reports a different leader than before.
 #[test]
-fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
+fn client_stuck_on_wrong_broker_sees_no_leader_once() {
     let cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 1, &[]);
     let led = await_in_sync(&cluster, 1, 1);
     let (leader, epoch) = (led.leader_id.0, led.leader_epoch);
     let id = cluster.describe(1, TOPIC).topic_id;
-    let producing = |connection: &mut Connection| code_of(&produce(connection, 0, 1_000));
-    let fetching = |connection: &mut Connection| fetch_by(connection, id, 0, "").0.error_code;
+    let producing = |connection: &mut Connection| error_code(&produce(connection, 0, 1_000));
+    let fetching = |connection: &mut Connection| fetch_by_topic_id(connection, id, 0, "").0.error_code;
     for ask in [&producing as &dyn Fn(&mut Connection) -> i16, &fetching] {
         let mut connection = cluster.connect(leader % 3 + 1);
         for named in [leader, -1, leader] {
-            cluster.await_that("the answer changes", || {
+            cluster.wait_until("the answer changes", || {
                 assert_ne!(ask(&mut connection), 0);
                 let all = MetadataRequest::default().with_topics(None);
                 let topics = connection.call(&all).expect("an answer").topics;
@@ -76,13 +77,13 @@ fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
     cluster.stop();
 }
 
-/// Told -1, librdkafka forgets its epoch and checks its position again, by which it can pass over records.
+/// On leader epoch -1, librdkafka discards its epoch and revalidates its position, which can skip records.
 #[test]
-fn a_partition_without_a_leader_has_the_epoch_of_its_last_one() {
+fn leaderless_partition_reports_last_leader_epoch() {
     let mut cluster = Cluster::start(3, |id| [without_rebalancing(id), vec![without_tie_breakers()]].concat());
     create(&cluster, TOPIC, 1, 2, &[]);
     let led = await_in_sync(&cluster, 1, 2);
-    // One of them has a replica, and one has none.
+    // One of the other two brokers has a replica, and one has none.
     let others: Vec<i32> = (1..=3).filter(|id| *id != led.leader_id.0).collect();
     for at in &others {
         await_in_sync(&cluster, *at, 2);
@@ -99,12 +100,12 @@ fn a_partition_without_a_leader_has_the_epoch_of_its_last_one() {
 }
 
 #[test]
-fn the_lead_goes_to_the_preferred_replica_when_somebody_asks() {
+fn elect_leaders_moves_leadership_to_preferred_replica() {
     const PREFERRED: i8 = 0;
     const UNCLEAN: i8 = 1;
     let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
-    cluster.await_whole();
+    cluster.await_healthy();
     let first = await_in_sync(&cluster, 1, 3).replica_nodes[0].0;
     let others: Vec<i32> = (1..=3).filter(|id| *id != first).collect();
     cluster.kill(first);
@@ -112,27 +113,27 @@ fn the_lead_goes_to_the_preferred_replica_when_somebody_asks() {
         others.contains(&topic.partitions[0].leader_id.0)
     });
     await_in_sync(&cluster, others[0], 2);
-    assert_eq!(elect(&cluster, others[0], PREFERRED), 80, "it is away");
-    assert_eq!(elect(&cluster, others[0], UNCLEAN), 84, "there is a leader");
+    assert_eq!(elect_leader(&cluster, others[0], PREFERRED), 80, "it is away");
+    assert_eq!(elect_leader(&cluster, others[0], UNCLEAN), 84, "there is a leader");
     cluster.restart(first);
     for at in 1..=3 {
         await_in_sync(&cluster, at, 3);
     }
-    // Neither the leader nor the preferred one need be asked.
+    // The request also works on a broker that is neither the leader nor the preferred replica.
     let led_by = cluster.describe(1, TOPIC).partitions[0].leader_id.0;
     let asked = others.into_iter().find(|id| *id != led_by).expect("three brokers");
     assert_ne!(led_by, first);
-    assert_eq!(elect(&cluster, asked, PREFERRED), 0);
+    assert_eq!(elect_leader(&cluster, asked, PREFERRED), 0);
     assert_eq!(cluster.describe(asked, TOPIC).partitions[0].leader_id.0, first);
-    assert_eq!(elect(&cluster, asked, PREFERRED), 84);
+    assert_eq!(elect_leader(&cluster, asked, PREFERRED), 84);
     cluster.stop();
 }
 
 #[test]
-fn a_broker_that_hears_no_other_sends_clients_to_them() {
+fn isolated_broker_reports_other_brokers_as_leaders() {
     let cluster = Cluster::start(3, |_| Vec::new());
-    crash_tests::cluster::create_topic(cluster.any(), "apart", (3, 3), &[]);
-    // Metadata has the leaders before they have told all nodes; the status goes by what they have told.
+    crash_tests::cluster::create_topic(cluster.any_addr(), "apart", (3, 3), &[]);
+    // Metadata shows the leaders before they have reported to all nodes. `cluster status` is based on those reports.
     let mut status = std::process::Command::new(crash_tests::binary::weir().unwrap());
     status
         .args(["cluster", "status"])
@@ -140,14 +141,14 @@ fn a_broker_that_hears_no_other_sends_clients_to_them() {
     let begun = std::time::Instant::now();
     while String::from_utf8_lossy(&status.output().unwrap().stdout).contains("apart-") {
         assert!(
-            begun.elapsed() < crash_tests::cluster::PATIENCE,
+            begun.elapsed() < crash_tests::cluster::MAX_WAIT,
             "the leaders tell nothing"
         );
         std::thread::sleep(Duration::from_millis(50));
     }
     cluster.pause(2);
     cluster.pause(3);
-    // By then no replica follows anybody.
+    // Wait until every replica on broker 1 has lost its leader.
     std::thread::sleep(Duration::from_secs(3));
     cluster.await_topic(1, "apart", "others may lead", |topic| {
         topic.partitions.iter().all(|it| it.leader_id.0 > 1)
@@ -157,9 +158,9 @@ fn a_broker_that_hears_no_other_sends_clients_to_them() {
     cluster.stop();
 }
 
-/// Clients that always ask the same broker would stay with a node that has long been succeeded.
+/// Otherwise a client that always asks this broker would be stuck on a former leader.
 #[test]
-fn who_hears_nobody_names_in_turns_all_that_may_lead() {
+fn isolated_broker_rotates_through_possible_leaders() {
     let cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
     let coordinator = |at: i32| {
@@ -168,11 +169,11 @@ fn who_hears_nobody_names_in_turns_all_that_may_lead() {
         let is_there = |id: &i32| i32::from(cluster.address(*id).port()) == port;
         Ok((1..=3).find(is_there).expect("it is one of them"))
     };
-    cluster.await_that("there is a coordinator", || coordinator(1));
-    cluster.await_whole();
+    cluster.wait_until("there is a coordinator", || coordinator(1));
+    cluster.await_healthy();
     let busy = [
         await_leader(&cluster),
-        cluster.await_that("it stays", || coordinator(1)),
+        cluster.wait_until("it stays", || coordinator(1)),
     ];
     let (alone, others): (Vec<i32>, Vec<i32>) = {
         let idle = (1..=3).find(|id| !busy.contains(id));
@@ -180,7 +181,7 @@ fn who_hears_nobody_names_in_turns_all_that_may_lead() {
     };
     others.iter().for_each(|id| cluster.pause(*id));
     let mut named = BTreeSet::new();
-    cluster.await_that("each is named as leader and as coordinator", || {
+    cluster.wait_until("each is named as leader and as coordinator", || {
         named.insert(("leader", cluster.describe(alone[0], TOPIC).partitions[0].leader_id.0));
         named.insert(("coordinator", coordinator(alone[0])?));
         let is_named = |id: &i32| named.contains(&("leader", *id)) && named.contains(&("coordinator", *id));
@@ -190,13 +191,13 @@ fn who_hears_nobody_names_in_turns_all_that_may_lead() {
 }
 
 #[test]
-fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
+fn unreachable_leader_is_learned_through_gossip() {
     let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 3, 1, &[]);
     let metadata = cluster.connect(1).call(&MetadataRequest::default());
     let witness = metadata.expect("an answer").controller_id.0;
     let (leader, deaf) = (witness % 3 + 1, (witness + 1) % 3 + 1);
-    // It comes back in a new epoch, and looks for one node where that is not.
+    // Restart the leader in a new epoch, with a wrong address for one peer.
     cluster.kill(leader);
     let right = cluster.peer_address(deaf);
     let wrong = format!("{}:{}", right.ip(), right.port() + 1);
@@ -209,7 +210,7 @@ fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
         let led = partitions.iter().find(|it| it.leader_id.0 == leader);
         led.map(|it| it.leader_epoch).ok_or(format!("{partitions:?}"))
     };
-    cluster.await_that("both say the same", || {
+    cluster.wait_until("both say the same", || {
         let epochs = (epoch_at(leader)?, epoch_at(deaf)?);
         (epochs.0 == epochs.1).then_some(()).ok_or(format!("{epochs:?}"))
     });
@@ -219,19 +220,19 @@ fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
 fn a_stopped_broker_leaves_the_metadata_before_its_session_expires() {
     let mut cluster = Cluster::start(3, |_| vec![("broker.session.timeout.ms", "600000".to_owned())]);
     let await_brokers = |cluster: &Cluster, expected: &[i32]| {
-        cluster.await_that("Metadata lists the brokers that run", || {
+        cluster.wait_until("Metadata lists the brokers that run", || {
             let request = MetadataRequest::default().with_topics(None);
             let brokers = cluster.connect(1).call(&request).unwrap().brokers;
             let ids: BTreeSet<_> = brokers.iter().map(|broker| broker.node_id.0).collect();
             ids.iter().eq(expected).then_some(()).ok_or(format!("{ids:?}"))
         });
     };
-    // It is the last leader of a partition that gets no other one.
+    // Broker 3 is the only replica of one of these partitions, so it remains the last known leader.
     create(&cluster, "single", 3, 1, &[]);
-    // It hands these over just before it ends.
+    // Broker 3 transfers the leadership of these partitions just before it exits.
     create(&cluster, TOPIC, 6, 3, &[]);
-    cluster.await_whole();
-    cluster.end(3);
+    cluster.await_healthy();
+    cluster.stop_node(3);
     await_brokers(&cluster, &[1, 2]);
     cluster.restart(3);
     await_brokers(&cluster, &[1, 2, 3]);
@@ -248,9 +249,9 @@ fn a_crashed_leader_stays_in_the_metadata_until_its_session_expires() {
     });
     create(&cluster, TOPIC, 1, 3, &[]);
     let crashed = await_leader(&cluster);
-    cluster.await_whole();
+    cluster.await_healthy();
     cluster.kill(crashed);
-    let elected = cluster.await_that("a survivor leads", || {
+    let elected = cluster.wait_until("a survivor leads", || {
         let leads = |id: &i32| cluster.describe(*id, TOPIC).partitions[0].leader_id.0 == *id;
         cluster.running().into_iter().find(leads).ok_or_else(String::new)
     });

@@ -1,5 +1,4 @@
-//! What Kafka's clients and tools expect of several brokers, asked of real processes: who leads, who is in sync, and what is answered
-//! while some are away.
+//! Kafka protocol behaviour of a real multi-broker cluster: leaders, the ISR, and responses while brokers are down.
 
 mod consumers;
 mod leaders;
@@ -24,33 +23,34 @@ use storage::compression::Codec;
 const TOPIC: &str = "t";
 const TIMESTAMP: i64 = 1_790_000_000_000;
 
-fn text(text: &str) -> StrBytes {
+fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-fn name(name: &str) -> TopicName {
-    TopicName(text(name))
+fn topic_name(name: &str) -> TopicName {
+    TopicName(str_bytes(name))
 }
 
 fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i16, configs: &[(&str, &str)]) {
     create_topic(cluster.address(1), topic, (partitions, replicas), configs);
 }
 
-/// The first partition of the topic, once it has a leader and so many replicas in sync.
+/// Waits until partition 0 has a leader and `count` in-sync replicas, and returns its metadata.
 fn await_in_sync(cluster: &Cluster, at: i32, count: usize) -> MetadataResponsePartition {
-    let is_so = |partition: &MetadataResponsePartition| partition.leader_id.0 > 0 && partition.isr_nodes.len() == count;
+    let is_ready =
+        |partition: &MetadataResponsePartition| partition.leader_id.0 > 0 && partition.isr_nodes.len() == count;
     let what = format!("{count} replicas in sync");
-    let topic = cluster.await_topic(at, TOPIC, &what, |topic| topic.partitions.first().is_some_and(is_so));
+    let topic = cluster.await_topic(at, TOPIC, &what, |topic| topic.partitions.first().is_some_and(is_ready));
     topic.partitions[0].clone()
 }
 
-/// The leader of the topic's partition, once that says so itself, all replicas are in sync, and a majority confirms it.
+/// Waits until partition 0 has a full ISR and a leader confirmed by a majority, and returns the leader.
 fn await_leader(cluster: &Cluster) -> i32 {
     let begun = Instant::now();
     loop {
         let leader = await_in_sync(cluster, 1, 3).leader_id;
         let own = cluster.describe(leader.0, TOPIC).partitions[0].clone();
-        // Only then is an offset beyond the end said to be out of range.
+        // Only a confirmed leader returns OFFSET_OUT_OF_RANGE for an offset beyond the log end.
         let is_confirmed = || fetch(cluster, leader.0, 1 << 40, "").0.error_code == 1;
         if own.leader_id == leader && own.isr_nodes.len() == 3 && is_confirmed() {
             return leader.0;
@@ -67,13 +67,13 @@ fn batch(first: u64) -> bytes::Bytes {
     payload::batch(0, first, 1, None, Codec::None, TIMESTAMP)
 }
 
-/// Produces with acks=all and without a second try.
+/// Produces with acks=all, without retries.
 fn produce(connection: &mut Connection, partition: i32, timeout_ms: i32) -> produce_response::ProduceResponse {
     let data = PartitionProduceData::default()
         .with_index(partition)
         .with_records(Some(batch(0)));
     let topic = TopicProduceData::default()
-        .with_name(name(TOPIC))
+        .with_name(topic_name(TOPIC))
         .with_partition_data(vec![data]);
     let request = ProduceRequest::default()
         .with_acks(-1)
@@ -82,11 +82,11 @@ fn produce(connection: &mut Connection, partition: i32, timeout_ms: i32) -> prod
     connection.call(&request).expect("an answer")
 }
 
-fn code_of(answer: &produce_response::ProduceResponse) -> i16 {
+fn error_code(answer: &produce_response::ProduceResponse) -> i16 {
     answer.responses[0].partition_responses[0].error_code
 }
 
-/// Fetches as a consumer of this rack.
+/// Fetches with `client.rack` set to `rack`.
 fn fetch(
     cluster: &Cluster,
     at: i32,
@@ -95,10 +95,10 @@ fn fetch(
 ) -> (fetch_response::PartitionData, fetch_response::FetchResponse) {
     // A broker serves a new topic's first partitions before it has opened the others, and lists the topic only after that.
     let topic = cluster.await_topic(at, TOPIC, "it is listed", |topic| !topic.topic_id.is_nil());
-    fetch_by(&mut cluster.connect(at), topic.topic_id, offset, rack)
+    fetch_by_topic_id(&mut cluster.connect(at), topic.topic_id, offset, rack)
 }
 
-fn fetch_by(
+fn fetch_by_topic_id(
     connection: &mut Connection,
     topic_id: uuid::Uuid,
     offset: i64,
@@ -117,16 +117,16 @@ fn fetch_by(
         .with_min_bytes(1)
         .with_max_bytes(1 << 20)
         .with_session_epoch(-1)
-        .with_rack_id(text(rack))
+        .with_rack_id(str_bytes(rack))
         .with_topics(vec![topic]);
     connection.use_version(ApiKey::Fetch, 17);
     let answer = connection.call(&request).expect("an answer");
     (answer.responses[0].partitions[0].clone(), answer)
 }
 
-fn elect(cluster: &Cluster, at: i32, election_type: i8) -> i16 {
+fn elect_leader(cluster: &Cluster, at: i32, election_type: i8) -> i16 {
     let topic = TopicPartitions::default()
-        .with_topic(name(TOPIC))
+        .with_topic(topic_name(TOPIC))
         .with_partitions(vec![0]);
     let request = ElectLeadersRequest::default()
         .with_election_type(election_type)

@@ -1,4 +1,4 @@
-//! The files of a stopped broker, and what is done to them.
+//! Selects and corrupts files of a stopped broker.
 
 use std::fs;
 use std::ops::Range;
@@ -25,19 +25,18 @@ pub(crate) enum File {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Harm {
-    /// Of one bit.
-    Flip,
-    /// Of one bit of a batch's offset or length.
-    FlipPlace,
-    /// Of one bit of a batch's leader epoch.
+pub(crate) enum Fault {
+    /// Flips a random bit.
+    FlipBit,
+    /// Flips a bit of a batch's offset or length.
+    FlipFraming,
+    /// Flips a bit of a batch's leader epoch.
     FlipEpoch,
-    /// The end is gone.
-    Cut,
+    Truncate,
 }
 
 impl File {
-    /// One of this kind that is not empty.
+    /// Picks a non-empty file of this kind.
     pub(crate) fn choose(self, data_dir: &Path, partition: &str, random: &mut StdRng) -> PathBuf {
         let (dir, extension) = match self {
             File::Log => (partition, "log"),
@@ -50,7 +49,7 @@ impl File {
         let mut all = list(&data_dir.join(dir), extension);
         all.retain(|path| path.metadata().unwrap().len() > 0);
         let chosen = match self {
-            // Older ones are not read.
+            // The broker reads only the newest file.
             File::Snapshot | File::Journal => all.last(),
             _ => all.choose(random),
         };
@@ -58,18 +57,18 @@ impl File {
     }
 }
 
-impl Harm {
-    /// Does it; at which byte, of how many.
+impl Fault {
+    /// Corrupts the file. Returns the byte position and the original file length.
     pub(crate) fn apply(self, path: &Path, random: &mut StdRng) -> (usize, usize) {
         let mut bytes = fs::read(path).unwrap();
         let len = bytes.len();
         let at = match self {
-            Harm::Flip | Harm::Cut => random.random_range(0..len),
-            Harm::FlipPlace | Harm::FlipEpoch => {
+            Fault::FlipBit | Fault::Truncate => random.random_range(0..len),
+            Fault::FlipFraming | Fault::FlipEpoch => {
                 let next =
                     |at: &usize| Some(at + BatchHeader::parse(&bytes[*at..]).unwrap().size()).filter(|at| *at < len);
                 let batches: Vec<usize> = std::iter::successors(Some(0), next).collect();
-                let field = if self == Harm::FlipEpoch {
+                let field = if self == Fault::FlipEpoch {
                     EPOCH
                 } else {
                     OFFSET_AND_LENGTH
@@ -78,15 +77,15 @@ impl Harm {
             }
         };
         match self {
-            Harm::Flip | Harm::FlipPlace | Harm::FlipEpoch => bytes[at] ^= 1 << random.random_range(0..8),
-            Harm::Cut => bytes.truncate(at),
+            Fault::FlipBit | Fault::FlipFraming | Fault::FlipEpoch => bytes[at] ^= 1 << random.random_range(0..8),
+            Fault::Truncate => bytes.truncate(at),
         }
         fs::write(path, bytes).unwrap();
         (at, len)
     }
 }
 
-/// All batches of a replica, wherever its segments begin. While it is made anew files may be missing.
+/// Concatenates a replica's segments. Tolerates missing files, because the replica may be being rebuilt.
 pub(crate) fn batches(data_dir: &Path, partition: &str) -> Vec<u8> {
     let segments = list(&data_dir.join(partition), "log");
     let segments: Vec<_> = segments.iter().flat_map(fs::read).collect();

@@ -1,8 +1,8 @@
-//! Bits are flipped and ends cut off in the files of one broker of three. It mends them by itself, or refuses them and is
-//! replaced. No other broker takes a wrong byte from it, and in the end it leads with all there was.
+//! Flips bits in, or truncates, the files of one broker of three. The broker either repairs them, or refuses to run and
+//! is replaced. The corruption must not spread, and in the end the broker must lead with all data intact.
 //!
-//! Each kind of damage is done once, in a role that the seed chooses; `WEIR_DAMAGE_ROUNDS` (1) says how often, with the roles in
-//! turn. `WEIR_CRASH_SEED` repeats what can be repeated.
+//! Each kind of corruption is applied `WEIR_DAMAGE_ROUNDS` times (default 1), alternating between follower and leader.
+//! `WEIR_CRASH_SEED` replays the random choices.
 
 mod files;
 mod records;
@@ -12,63 +12,67 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crash_tests::binary;
-use crash_tests::broker_process::Starting;
+use crash_tests::broker_process::StartingBroker;
 use crash_tests::client::NewTopic;
-use crash_tests::cluster::{Cluster, hurried};
-use crash_tests::summary::{from_env, say};
-use files::{File, Harm, METADATA};
+use crash_tests::cluster::{Cluster, short_intervals};
+use crash_tests::summary::{from_env, print_status};
+use files::{Fault, File, METADATA};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use records::{CONFIGS, Records};
 
-/// So long a damaged broker has for doing harm while no good copy is there: more than an election takes.
-const UNWATCHED: Duration = Duration::from_secs(3);
-const SCRUB: &str = "weir.scrub.interval.ms";
+/// How long the corrupt broker runs with no intact replica online. Longer than an election.
+const EXPOSURE_TIME: Duration = Duration::from_secs(3);
+const SCRUB_INTERVAL: &str = "weir.scrub.interval.ms";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// It comes back to two that have everything.
+    /// The corrupt broker rejoins two brokers that have all data.
     Follower,
-    /// It led, and comes back to one that lacks the records: nobody else can be elected until the third is back, too.
+    /// The corrupt broker was the leader and rejoins a broker that lacks the records, so it is the only electable
+    /// replica until the third returns.
     Leader,
 }
 
 #[test]
-fn damage_to_a_log() {
-    campaign(&[File::Log], &[Harm::Flip, Harm::FlipPlace, Harm::FlipEpoch, Harm::Cut]);
-}
-
-#[test]
-fn damage_to_the_log_of_the_metadata() {
-    campaign(
-        &[File::MetadataLog],
-        &[Harm::Flip, Harm::FlipPlace, Harm::FlipEpoch, Harm::Cut],
+fn recovers_from_corrupt_log() {
+    run_cases(
+        &[File::Log],
+        &[Fault::FlipBit, Fault::FlipFraming, Fault::FlipEpoch, Fault::Truncate],
     );
 }
 
 #[test]
-fn damage_to_indexes() {
-    campaign(&[File::Index, File::TimeIndex], &[Harm::Flip, Harm::Cut]);
+fn recovers_from_corrupt_metadata_log() {
+    run_cases(
+        &[File::MetadataLog],
+        &[Fault::FlipBit, Fault::FlipFraming, Fault::FlipEpoch, Fault::Truncate],
+    );
 }
 
 #[test]
-fn damage_to_the_snapshot_of_producers() {
-    campaign(&[File::Snapshot], &[Harm::Flip, Harm::Cut]);
+fn recovers_from_corrupt_indexes() {
+    run_cases(&[File::Index, File::TimeIndex], &[Fault::FlipBit, Fault::Truncate]);
 }
 
 #[test]
-fn damage_to_the_journal() {
-    campaign(&[File::Journal], &[Harm::Flip, Harm::Cut]);
+fn recovers_from_corrupt_producer_snapshot() {
+    run_cases(&[File::Snapshot], &[Fault::FlipBit, Fault::Truncate]);
 }
 
 #[test]
-fn a_repair_gives_up_nothing_that_others_have() {
-    let (mut cluster, mut random) = (Cluster::start(3, hurried), StdRng::seed_from_u64(0));
+fn recovers_from_corrupt_journal() {
+    run_cases(&[File::Journal], &[Fault::FlipBit, Fault::Truncate]);
+}
+
+#[test]
+fn log_repair_refuses_data_loss_if_other_replicas_exist() {
+    let (mut cluster, mut random) = (Cluster::start(3, short_intervals), StdRng::seed_from_u64(0));
     let mut case = Case::new(&mut cluster, "t".to_owned(), &mut random);
     case.write_and_stop(Role::Follower);
     let (data_dir, name) = (case.cluster.options(case.victim).data_dir.clone(), case.records.name());
-    Harm::Cut.apply(&File::Log.choose(&data_dir, &name, &mut random), &mut random);
+    Fault::Truncate.apply(&File::Log.choose(&data_dir, &name, &mut random), &mut random);
     let before = files::batches(&data_dir, &name);
     let mut repair = Command::new(binary::weir().unwrap());
     repair
@@ -84,21 +88,21 @@ fn a_repair_gives_up_nothing_that_others_have() {
     cluster.stop();
 }
 
-fn campaign(files: &[File], harms: &[Harm]) {
+fn run_cases(files: &[File], faults: &[Fault]) {
     let seed: u64 = from_env("WEIR_CRASH_SEED", rand::random());
     let mut random = StdRng::seed_from_u64(seed);
-    let mut cluster = Cluster::start(3, hurried);
-    say(&format!(
+    let mut cluster = Cluster::start(3, short_intervals);
+    print_status(&format!(
         "damage to {files:?}: WEIR_CRASH_SEED={seed}, logs in {}",
         cluster.dir().display()
     ));
     let first = random.random_range(0..2);
     for round in 0..from_env("WEIR_DAMAGE_ROUNDS", 1) {
-        let kinds = files.iter().flat_map(|file| harms.iter().map(|harm| (*file, *harm)));
-        for (number, (file, harm)) in kinds.enumerate() {
+        let kinds = files.iter().flat_map(|file| faults.iter().map(|fault| (*file, *fault)));
+        for (number, (file, fault)) in kinds.enumerate() {
             let role = [Role::Follower, Role::Leader][(first + round + number) % 2];
             let topic = format!("case-{round}-{number}");
-            Case::new(&mut cluster, topic, &mut random).run(file, harm, role, &mut random);
+            Case::new(&mut cluster, topic, &mut random).run(file, fault, role, &mut random);
         }
     }
     cluster.stop();
@@ -107,9 +111,9 @@ fn campaign(files: &[File], harms: &[Harm]) {
 struct Case<'a> {
     cluster: &'a mut Cluster,
     victim: i32,
-    good: i32,
+    healthy: i32,
     laggard: i32,
-    /// Of a partition whose lead goes back to the victim.
+    /// In a partition whose preferred leader is the victim.
     records: Records,
 }
 
@@ -117,58 +121,58 @@ impl<'a> Case<'a> {
     fn new(cluster: &'a mut Cluster, topic: String, random: &mut StdRng) -> Self {
         let mut ids = [1, 2, 3];
         ids.shuffle(random);
-        let [victim, good, laggard] = ids;
-        cluster.await_whole();
+        let [victim, healthy, laggard] = ids;
+        cluster.await_healthy();
         let new = NewTopic {
             name: &topic,
             partitions: 3,
             configs: &CONFIGS,
         };
         cluster.connect(victim).create_topic(&new).unwrap();
-        cluster.await_whole();
+        cluster.await_healthy();
         let partitions = cluster.describe(victim, &topic).partitions;
         let own = partitions.iter().find(|it| it.replica_nodes[0] == victim);
         let records = Records {
             index: own.expect("each node is the first of one").partition_index,
-            identity: cluster.connect_all().ask(|it| it.init_producer_id()).unwrap(),
+            identity: cluster.connect_all().call(|it| it.init_producer_id()).unwrap(),
             topic,
         };
         Case {
             cluster,
             victim,
-            good,
+            healthy,
             laggard,
             records,
         }
     }
 
-    fn run(mut self, file: File, harm: Harm, role: Role, random: &mut StdRng) {
+    fn run(mut self, file: File, fault: Fault, role: Role, random: &mut StdRng) {
         self.write_and_stop(role);
         let data_dir = self.cluster.options(self.victim).data_dir.clone();
         let pristine = files::batches(&data_dir, &self.records.name());
         let path = file.choose(&data_dir, &self.records.name(), random);
-        let (at, len) = harm.apply(&path, random);
-        say(&format!("{harm:?} at {at} of {len} in {}, {role:?}", path.display()));
+        let (at, len) = fault.apply(&path, random);
+        print_status(&format!("{fault:?} at {at} of {len} in {}, {role:?}", path.display()));
         if role == Role::Leader {
-            self.leave_alone_with_laggard(&pristine);
+            self.run_without_healthy_replica(&pristine);
         }
         if !self.start_with_scrub(file) {
             assert!(
                 matches!(file, File::Journal | File::MetadataLog),
                 "{file:?} keeps a broker from starting"
             );
-            say(&format!("{file:?}: it is refused, and the node replaced"));
-            self.replace();
+            print_status(&format!("{file:?}: it is refused, and the node replaced"));
+            self.replace_victim();
         }
-        self.await_mended(&pristine);
+        self.await_repaired(&pristine);
     }
 
     fn write_and_stop(&mut self, role: Role) {
         if role == Role::Leader {
-            self.cluster.end(self.laggard);
+            self.cluster.stop_node(self.laggard);
         }
         self.records.write(&mut self.cluster.connect_all());
-        // Something of the metadata that the laggard lacks.
+        // Write a metadata record that the lagging broker misses.
         let alter = [
             "topic",
             "alter",
@@ -177,27 +181,28 @@ impl<'a> Case<'a> {
             "max.message.bytes=123456",
         ];
         self.cluster
-            .await_that("the topic is changed", || self.cluster.tool(self.victim, &alter));
-        self.await_lead();
+            .wait_until("the topic is changed", || self.cluster.run_cli(self.victim, &alter));
+        self.await_victim_leads();
         if role == Role::Leader {
-            self.cluster.kill(self.good);
+            self.cluster.kill(self.healthy);
         }
-        self.cluster.end(self.victim);
+        self.cluster.stop_node(self.victim);
     }
 
-    /// No scrub warns the victim, and still none of its answers is wrong. In the end it is stopped, and the others run.
-    fn leave_alone_with_laggard(&mut self, pristine: &[u8]) {
+    /// Runs the victim with only the lagging broker and no scrub, and checks that it neither serves nor replicates
+    /// corrupt data. Leaves the victim stopped and the others running.
+    fn run_without_healthy_replica(&mut self, pristine: &[u8]) {
         let laggards_dir = self.cluster.options(self.laggard).data_dir.clone();
-        let mut starting: Vec<(i32, Starting)> = [self.victim, self.laggard]
+        let mut starting: Vec<(i32, StartingBroker)> = [self.victim, self.laggard]
             .map(|id| (id, self.cluster.launch(id)))
             .into();
         let begun = Instant::now();
-        while begun.elapsed() < UNWATCHED {
+        while begun.elapsed() < EXPOSURE_TIME {
             for (id, ready) in starting.extract_if(.., |(_, it)| it.is_ready()) {
                 self.cluster.await_ready(id, ready);
             }
             for id in self.cluster.running() {
-                let answers = self.records.spoiled_answers(&mut self.cluster.connect(id));
+                let answers = self.records.corrupt_responses(&mut self.cluster.connect(id));
                 assert!(answers.is_empty(), "node {id} has served damage: {answers:?}");
             }
             sleep(Duration::from_millis(100));
@@ -210,21 +215,21 @@ impl<'a> Case<'a> {
             "the damage has spread to node {}",
             self.laggard
         );
-        self.cluster.start_together(&[self.good, self.laggard]);
+        self.cluster.start_together(&[self.healthy, self.laggard]);
     }
 
-    /// Whether it goes on with its files. Else it has ended with an exit code, or was killed after its scrub took the metadata out
-    /// of service, which nothing mends.
+    /// Returns whether the victim can keep its files. If not, it has exited with an error, or was killed after the
+    /// scrub took its metadata log offline, which cannot be repaired.
     fn start_with_scrub(&mut self, file: File) -> bool {
         let options = self.cluster.options(self.victim);
         let path = options.log.clone();
         let log = || std::fs::read_to_string(&path).unwrap();
         let earlier = log().len();
-        options.settings.push((SCRUB.to_owned(), "300".to_owned()));
+        options.settings.push((SCRUB_INTERVAL.to_owned(), "300".to_owned()));
         let mut starting = self.cluster.launch(self.victim);
         self.cluster.options(self.victim).settings.pop();
-        let goes_on = self.cluster.await_that("it starts, or refuses to", || {
-            if let Some(status) = starting.ended() {
+        let goes_on = self.cluster.wait_until("it starts, or refuses to", || {
+            if let Some(status) = starting.exit_status() {
                 assert!(status.code().is_some_and(|code| code != 0), "{status}");
                 return Ok(false);
             }
@@ -243,17 +248,17 @@ impl<'a> Case<'a> {
         goes_on
     }
 
-    fn replace(&mut self) {
+    fn replace_victim(&mut self) {
         let replace = ["cluster", "replace", &self.victim.to_string()];
         self.cluster
-            .await_that("it is given up", || self.cluster.tool(self.good, &replace));
+            .wait_until("it is given up", || self.cluster.run_cli(self.healthy, &replace));
         std::fs::remove_dir_all(&self.cluster.options(self.victim).data_dir).unwrap();
         self.cluster.restart(self.victim);
     }
 
-    fn await_mended(&mut self, pristine: &[u8]) {
-        let dirs = [self.good, self.laggard, self.victim].map(|id| self.cluster.options(id).data_dir.clone());
-        self.cluster.await_that("all have the bytes that were written", || {
+    fn await_repaired(&mut self, pristine: &[u8]) {
+        let dirs = [self.healthy, self.laggard, self.victim].map(|id| self.cluster.options(id).data_dir.clone());
+        self.cluster.wait_until("all have the bytes that were written", || {
             let metadata = files::batches(&dirs[0], METADATA);
             for (partition, right) in [(&self.records.name()[..], pristine), (METADATA, &metadata)] {
                 if let Some(dir) = dirs.iter().find(|dir| files::batches(dir, partition) != right) {
@@ -262,8 +267,8 @@ impl<'a> Case<'a> {
             }
             Ok(())
         });
-        self.await_lead();
-        let described = self.cluster.tool(
+        self.await_victim_leads();
+        let described = self.cluster.run_cli(
             self.victim,
             &["topic", "describe", &self.records.topic, "--output", "json"],
         );
@@ -273,11 +278,11 @@ impl<'a> Case<'a> {
         );
     }
 
-    /// Until the victim leads, and has answered everything rightly.
-    fn await_lead(&self) {
+    /// Waits until the victim is the leader and serves all data correctly.
+    fn await_victim_leads(&self) {
         let mut victim = self.cluster.connect(self.victim);
-        self.cluster.await_that("it leads", || {
-            self.records.examine(&mut victim).map_err(|problem| {
+        self.cluster.wait_until("it leads", || {
+            self.records.verify(&mut victim).map_err(|problem| {
                 assert!(problem.is_retriable(), "{problem}");
                 problem.to_string()
             })

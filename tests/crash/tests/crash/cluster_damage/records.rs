@@ -1,4 +1,4 @@
-//! A partition of which everything is known: one idempotent producer's records, each at the offset of its number.
+//! A partition with known contents: one idempotent producer's records, with offsets equal to their sequence numbers.
 
 use bytes::Bytes;
 use crash_tests::client::{Acks, Brokers, ClientError, Connection, LATEST, ProducerIdentity};
@@ -10,10 +10,10 @@ pub(crate) const CONFIGS: [(&str, &str); 3] = [
     ("index.interval.bytes", "64"),
     ("retention.ms", "-1"),
 ];
-const RECORDS_OF_A_BATCH: i64 = 4;
-/// By their timestamps they fill three segments.
+const RECORDS_PER_BATCH: i64 = 4;
+/// The batches' timestamps span three segments.
 const BATCHES: i64 = 30;
-const END: i64 = BATCHES * RECORDS_OF_A_BATCH;
+const END_OFFSET: i64 = BATCHES * RECORDS_PER_BATCH;
 
 pub(crate) struct Records {
     pub(crate) topic: String,
@@ -22,31 +22,31 @@ pub(crate) struct Records {
 }
 
 impl Records {
-    /// The name of its directory.
+    /// The partition's directory name.
     pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
     }
 
     pub(crate) fn write(&self, brokers: &mut Brokers) {
-        (0..BATCHES).for_each(|number| brokers.ask(|it| self.produce(it, number)).unwrap());
+        (0..BATCHES).for_each(|number| brokers.call(|it| self.produce(it, number)).unwrap());
     }
 
-    /// Fetches from each batch on; what is wrong with the answers, refusals apart.
-    pub(crate) fn spoiled_answers(&self, broker: &mut Connection) -> Vec<String> {
-        let spoiled = |number| match self.fetch(broker, number * RECORDS_OF_A_BATCH) {
+    /// Fetches from each batch's offset and describes every response with corrupt data. Ignores error responses.
+    pub(crate) fn corrupt_responses(&self, broker: &mut Connection) -> Vec<String> {
+        let spoiled = |number| match self.fetch(broker, number * RECORDS_PER_BATCH) {
             Err(ClientError::Protocol(problem)) => Some(problem),
             _ => None,
         };
         (0..BATCHES).filter_map(spoiled).collect()
     }
 
-    /// Asks a leader all that rests on log, indexes and snapshot.
-    pub(crate) fn examine(&self, leader: &mut Connection) -> Result<(), ClientError> {
-        // The producer is known still: its last batch is not taken twice.
+    /// Verifies the leader's log, indexes and producer snapshot through the Kafka protocol.
+    pub(crate) fn verify(&self, leader: &mut Connection) -> Result<(), ClientError> {
+        // The producer state is intact: a retry of the last batch is deduplicated.
         self.produce(leader, BATCHES - 1)?;
-        assert_eq!(leader.list_offset(&self.topic, self.index, LATEST)?, END);
+        assert_eq!(leader.list_offset(&self.topic, self.index, LATEST)?, END_OFFSET);
         for number in 0..BATCHES {
-            let offset = number * RECORDS_OF_A_BATCH;
+            let offset = number * RECORDS_PER_BATCH;
             assert!(self.fetch(leader, offset)? > 0, "nothing at {offset}");
             assert_eq!(leader.list_offset(&self.topic, self.index, timestamp(number))?, offset);
         }
@@ -66,17 +66,17 @@ impl Records {
 
     fn produce(&self, broker: &mut Connection, number: i64) -> Result<(), ClientError> {
         let offset = broker.produce(&self.topic, self.index, self.batch(number), Acks::All)?;
-        assert_eq!(offset, number * RECORDS_OF_A_BATCH);
+        assert_eq!(offset, number * RECORDS_PER_BATCH);
         Ok(())
     }
 
     fn batch(&self, number: i64) -> Bytes {
-        let first = number * RECORDS_OF_A_BATCH;
+        let first = number * RECORDS_PER_BATCH;
         let producer = Some((self.identity, first as i32));
         payload::batch(
             0,
             first as u64,
-            RECORDS_OF_A_BATCH as u32,
+            RECORDS_PER_BATCH as u32,
             producer,
             Codec::None,
             timestamp(number),

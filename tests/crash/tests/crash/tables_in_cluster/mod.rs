@@ -1,7 +1,7 @@
-//! Three brokers whose rows are written and read through all of them, over HTTP and Redis' protocol, while leaders are killed: what was
-//! answered is there, nobody sees an older state than one that was told before, and nothing is written twice.
+//! Reads and writes rows through all three brokers, over HTTP and Redis, while leaders are killed. Acknowledged writes
+//! must survive, reads must not be stale, and no write may be applied twice.
 //!
-//! `WEIR_TABLE_KILLS` says how often a leader is killed.
+//! `WEIR_TABLE_KILLS` sets the number of kills.
 
 mod redis;
 mod transactions;
@@ -13,20 +13,20 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use crash_tests::client::Connection;
-use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried, without_rebalancing};
-use crash_tests::ending::Ending;
-use crash_tests::summary::{Durations, from_env, say};
+use crash_tests::cluster::{Addresses, Cluster, MAX_WAIT, create_topic, short_intervals, without_rebalancing};
+use crash_tests::ending::StopOnDrop;
+use crash_tests::summary::{Durations, from_env, print_status};
 use rand::RngExt;
 
-/// A table of JSON, and one of bytes with counters.
+/// `TABLE` holds JSON values, and `COUNTERS` holds raw bytes.
 const TABLE: &str = "counts";
 const COUNTERS: &str = "redis";
-const DOORS: [Door; 2] = [Door::Http, Door::Redis];
-/// What an answer says of a write that was not done.
-const SURELY_NOT_DONE: &str = "must be running";
+const PROTOCOLS: [Protocol; 2] = [Protocol::Http, Protocol::Redis];
+/// Part of the error message for a write that was definitely not applied.
+const NOT_APPLIED: &str = "must be running";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Door {
+enum Protocol {
     Http,
     Redis,
 }
@@ -35,8 +35,8 @@ enum Door {
 struct Client(BufReader<TcpStream>);
 
 impl Client {
-    /// Of any that runs.
-    fn of_any(addresses: &Addresses) -> io::Result<Self> {
+    /// Connects to a random running broker.
+    fn open_any(addresses: &Addresses) -> io::Result<Self> {
         let known: Vec<SocketAddr> = addresses.lock().values().copied().collect();
         Self::open(known[rand::rng().random_range(0..known.len())])
     }
@@ -62,7 +62,7 @@ impl Client {
         String::from_utf8(bytes).map_err(io::Error::other)
     }
 
-    /// The status and the body of an answer.
+    /// Sends a request and returns the response's status and body.
     fn http(&mut self, request: &str, body: &str) -> io::Result<(u16, String)> {
         let length = body.len();
         let request = format!("{request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}");
@@ -78,18 +78,18 @@ impl Client {
                 None => break,
             }
         }
-        // One that deletes has nothing to say.
+        // A DELETE response has no body.
         let length = length.unwrap_or(0);
         Ok((status.ok_or(io::ErrorKind::InvalidData)?, self.bytes(length)?))
     }
 
-    /// The answer to a command: a line, or a text.
+    /// Runs a Redis command and returns its reply: a status line or a bulk string.
     fn redis(&mut self, words: &[&str]) -> io::Result<String> {
-        self.redis_at_once(&[words])
+        self.redis_pipeline(&[words])
     }
 
-    /// Sends some commands at once. The answer to the last one; an error if any fails.
-    fn redis_at_once(&mut self, commands: &[&[&str]]) -> io::Result<String> {
+    /// Pipelines the commands. Returns the last reply, or the first error.
+    fn redis_pipeline(&mut self, commands: &[&[&str]]) -> io::Result<String> {
         let mut sent = String::new();
         for words in commands {
             sent += &format!("*{}\r\n", words.len());
@@ -100,12 +100,12 @@ impl Client {
         self.0.get_mut().write_all(sent.as_bytes())?;
         let mut answer = String::new();
         for _ in commands {
-            answer = self.redis_answer()?;
+            answer = self.read_redis_reply()?;
         }
         Ok(answer)
     }
 
-    fn redis_answer(&mut self) -> io::Result<String> {
+    fn read_redis_reply(&mut self) -> io::Result<String> {
         let line = self.line()?;
         match line.strip_prefix('$').map(str::parse::<usize>) {
             Some(Ok(length)) => self.bytes(length + 2).map(|text| text.trim_end().to_owned()),
@@ -115,27 +115,27 @@ impl Client {
     }
 
     /// Puts a number into a row.
-    fn put(&mut self, door: Door, key: &str, number: u64) -> io::Result<()> {
+    fn put(&mut self, protocol: Protocol, key: &str, number: u64) -> io::Result<()> {
         let value = format!("{{\"n\":{number}}}");
-        match door {
-            Door::Http => match self.http(&format!("PUT /kv/{TABLE}/{key}"), &value)? {
+        match protocol {
+            Protocol::Http => match self.http(&format!("PUT /kv/{TABLE}/{key}"), &value)? {
                 (200, _) => Ok(()),
                 (status, text) => Err(io::Error::other(format!("{status}: {text}"))),
             },
-            Door::Redis => {
+            Protocol::Redis => {
                 self.redis(&["SELECT", TABLE])?;
                 self.redis(&["SET", key, &value]).map(drop)
             }
         }
     }
 
-    fn get(&mut self, door: Door, key: &str) -> io::Result<u64> {
-        let text = match door {
-            Door::Http => match self.http(&format!("GET /kv/{TABLE}/{key}"), "")? {
+    fn get(&mut self, protocol: Protocol, key: &str) -> io::Result<u64> {
+        let text = match protocol {
+            Protocol::Http => match self.http(&format!("GET /kv/{TABLE}/{key}"), "")? {
                 (200, text) => text,
                 (status, text) => return Err(io::Error::other(format!("{status}: {text}"))),
             },
-            Door::Redis => {
+            Protocol::Redis => {
                 self.redis(&["SELECT", TABLE])?;
                 self.redis(&["GET", key])?
             }
@@ -149,17 +149,17 @@ impl Client {
             .ok_or_else(|| io::Error::other(format!("no number: {text}")))
     }
 
-    /// Adds one to a counter; what it has become.
-    fn add(&mut self, door: Door, key: &str) -> io::Result<u64> {
-        let text = match door {
-            Door::Http => {
+    /// Increments a counter and returns its new value.
+    fn add(&mut self, protocol: Protocol, key: &str) -> io::Result<u64> {
+        let text = match protocol {
+            Protocol::Http => {
                 let body = format!("{{\"values\":\"bytes\",\"writes\":[{{\"key\":\"{key}\",\"add\":1}}]}}");
                 let (status, text) = self.http(&format!("POST /kv/{COUNTERS}"), &body)?;
                 let sum = text.split_once("\"value\":").map(|(_, sum)| sum);
                 let sum = sum.map(|sum| sum.chars().take_while(char::is_ascii_digit).collect::<String>());
                 sum.ok_or_else(|| io::Error::other(format!("{status}: {text}")))?
             }
-            Door::Redis => self.redis(&["INCR", key])?.trim_start_matches(':').to_owned(),
+            Protocol::Redis => self.redis(&["INCR", key])?.trim_start_matches(':').to_owned(),
         };
         text.parse().map_err(|_| io::Error::other(text))
     }
@@ -168,71 +168,71 @@ impl Client {
 /// A row that one client writes and others read.
 #[derive(Default)]
 struct Row {
-    /// The last number that was answered, and the last one that was sent.
-    answered: AtomicU64,
+    /// The last acknowledged number. `sent` is the last number sent.
+    acknowledged: AtomicU64,
     sent: AtomicU64,
 }
 
-/// Writes ever higher numbers, each once; the longest time between two answers.
-fn write(addresses: &Addresses, door: Door, key: &str, row: &Row, ends: &AtomicBool) -> Duration {
+/// Writes increasing numbers without retries. Returns the longest gap between acknowledgements.
+fn write(addresses: &Addresses, protocol: Protocol, key: &str, row: &Row, stop: &AtomicBool) -> Duration {
     let (mut client, mut longest, mut last) = (None, Duration::ZERO, Instant::now());
     for number in 1.. {
-        if ends.load(Ordering::Relaxed) {
+        if stop.load(Ordering::Relaxed) {
             break;
         }
-        assert!(last.elapsed() < PATIENCE, "{key} cannot be written");
+        assert!(last.elapsed() < MAX_WAIT, "{key} cannot be written");
         row.sent.store(number, Ordering::SeqCst);
-        let mut open = match client.take().map_or_else(|| Client::of_any(addresses), Ok) {
+        let mut open = match client.take().map_or_else(|| Client::open_any(addresses), Ok) {
             Ok(open) => open,
             Err(_) => continue,
         };
-        if open.put(door, key, number).is_ok() {
-            row.answered.store(number, Ordering::SeqCst);
+        if open.put(protocol, key, number).is_ok() {
+            row.acknowledged.store(number, Ordering::SeqCst);
             longest = longest.max(last.elapsed());
             last = Instant::now();
-            // Now and then another node.
+            // Reconnect to a random node every 20 writes.
             client = Some(open).filter(|_| number % 20 != 0);
         }
     }
     longest
 }
 
-/// Reads rows through any node, and never an older state than one that was answered before.
-fn read(addresses: &Addresses, rows: &[(Door, String, Row)], ends: &AtomicBool) -> u64 {
+/// Reads rows through random nodes and asserts that no read misses an acknowledged write. Returns the number of reads.
+fn read(addresses: &Addresses, rows: &[(Protocol, String, Row)], stop: &AtomicBool) -> u64 {
     let mut reads = 0;
-    while !ends.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         let (_, key, row) = &rows[rand::rng().random_range(0..rows.len())];
-        let door = DOORS[rand::rng().random_range(0..DOORS.len())];
-        let before = row.answered.load(Ordering::SeqCst);
+        let protocol = PROTOCOLS[rand::rng().random_range(0..PROTOCOLS.len())];
+        let before = row.acknowledged.load(Ordering::SeqCst);
         if before == 0 {
             continue;
         }
-        let Ok(found) = Client::of_any(addresses).and_then(|mut client| client.get(door, key)) else {
+        let Ok(found) = Client::open_any(addresses).and_then(|mut client| client.get(protocol, key)) else {
             continue;
         };
         let sent = row.sent.load(Ordering::SeqCst);
         assert!(
             (before..=sent).contains(&found),
-            "{key} is {found} over {door:?}: {before} was answered before, {sent} sent by now"
+            "{key} is {found} over {protocol:?}: {before} was answered before, {sent} sent by now"
         );
         reads += 1;
     }
     reads
 }
 
-/// Adds to a counter: so often it was answered, and so often nobody knows.
-fn add(addresses: &Addresses, door: Door, key: &str, ends: &AtomicBool) -> (u64, u64) {
+/// Increments a counter repeatedly. Returns the numbers of acknowledged and indeterminate increments.
+fn add(addresses: &Addresses, protocol: Protocol, key: &str, stop: &AtomicBool) -> (u64, u64) {
     let (mut answered, mut in_doubt, mut last) = (0, 0, 0);
-    while !ends.load(Ordering::Relaxed) {
-        let Ok(mut client) = Client::of_any(addresses) else {
+    while !stop.load(Ordering::Relaxed) {
+        let Ok(mut client) = Client::open_any(addresses) else {
             continue;
         };
-        match client.add(door, key) {
+        match client.add(protocol, key) {
             Ok(sum) => {
                 assert!(sum > last, "{key} was {last}, and is {sum}");
                 (answered, last) = (answered + 1, sum);
             }
-            Err(error) if error.to_string().contains(SURELY_NOT_DONE) => {}
+            Err(error) if error.to_string().contains(NOT_APPLIED) => {}
             Err(_) => in_doubt += 1,
         }
     }
@@ -247,59 +247,59 @@ fn leader(addresses: &Addresses, topic: &'static str) -> Option<i32> {
     addresses.lock().contains_key(&leader).then_some(leader)
 }
 
-fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "{what}");
+        assert!(begun.elapsed() < MAX_WAIT, "{what}");
         sleep(Duration::from_millis(20));
     }
 }
 
 #[test]
-fn rows_are_written_and_read_through_all_nodes_while_leaders_are_killed() {
+fn table_reads_and_writes_stay_consistent_across_leader_kills() {
     let kills: u32 = from_env("WEIR_TABLE_KILLS", 4);
     let mut cluster = Cluster::start(3, |id| {
         let factor = ("default.replication.factor", "3".to_owned());
-        hurried(id).into_iter().chain([factor]).collect()
+        short_intervals(id).into_iter().chain([factor]).collect()
     });
-    let ends = AtomicBool::new(false);
-    let rows: Vec<_> = DOORS
+    let stop = AtomicBool::new(false);
+    let rows: Vec<_> = PROTOCOLS
         .into_iter()
-        .flat_map(|door| (0..2).map(move |number| (door, format!("{door:?}-{number}"), Row::default())))
+        .flat_map(|protocol| (0..2).map(move |number| (protocol, format!("{protocol:?}-{number}"), Row::default())))
         .collect();
     let mut slowest = Durations::default();
     let (mut reads, mut counts) = (0, Vec::new());
     let addresses = cluster.addresses.clone();
     scope(|scope| {
-        let _ending = Ending(&ends);
-        let (ends, rows, addresses) = (&ends, &rows, &addresses);
+        let _ending = StopOnDrop(&stop);
+        let (stop, rows, addresses) = (&stop, &rows, &addresses);
         let writers: Vec<_> = rows
             .iter()
-            .map(|(door, key, row)| scope.spawn(move || write(addresses, *door, key, row, ends)))
+            .map(|(protocol, key, row)| scope.spawn(move || write(addresses, *protocol, key, row, stop)))
             .collect();
         let readers: Vec<_> = (0..2)
-            .map(|_| scope.spawn(move || read(addresses, rows, ends)))
+            .map(|_| scope.spawn(move || read(addresses, rows, stop)))
             .collect();
-        let adders: Vec<_> = DOORS
+        let adders: Vec<_> = PROTOCOLS
             .into_iter()
-            .map(|door| scope.spawn(move || add(addresses, door, &format!("{door:?}"), ends)))
+            .map(|protocol| scope.spawn(move || add(addresses, protocol, &format!("{protocol:?}"), stop)))
             .collect();
-        until("nothing is written", || {
+        wait_for("nothing is written", || {
             rows.iter()
-                .all(|(_, _, row)| row.answered.load(Ordering::Relaxed) > 5)
+                .all(|(_, _, row)| row.acknowledged.load(Ordering::Relaxed) > 5)
                 .then_some(())
         });
         for _ in 0..kills {
             sleep(Duration::from_millis(1_000));
-            let leader = until("nobody leads", || leader(addresses, TABLE));
+            let leader = wait_for("nobody leads", || leader(addresses, TABLE));
             cluster.kill(leader);
             sleep(Duration::from_millis(1_000));
             cluster.restart(leader);
         }
-        ends.store(true, Ordering::Relaxed);
+        stop.store(true, Ordering::Relaxed);
         writers
             .into_iter()
             .for_each(|writer| slowest.push(writer.join().unwrap()));
@@ -308,9 +308,12 @@ fn rows_are_written_and_read_through_all_nodes_while_leaders_are_killed() {
     });
     for (place, address) in cluster.addresses.lock().clone() {
         for (_, key, row) in &rows {
-            let (answered, sent) = (row.answered.load(Ordering::Relaxed), row.sent.load(Ordering::Relaxed));
-            for door in DOORS {
-                let found = Client::open(address).unwrap().get(door, key).unwrap();
+            let (answered, sent) = (
+                row.acknowledged.load(Ordering::Relaxed),
+                row.sent.load(Ordering::Relaxed),
+            );
+            for protocol in PROTOCOLS {
+                let found = Client::open(address).unwrap().get(protocol, key).unwrap();
                 assert!(
                     (answered..=sent).contains(&found),
                     "{key} is {found} at node {place}: {answered} was answered, {sent} sent"
@@ -318,15 +321,19 @@ fn rows_are_written_and_read_through_all_nodes_while_leaders_are_killed() {
             }
         }
         let mut client = Client::open(address).unwrap();
-        for (door, (answered, in_doubt)) in DOORS.into_iter().zip(&counts) {
-            let sum: u64 = client.redis(&["GET", &format!("{door:?}")]).unwrap().parse().unwrap();
+        for (protocol, (answered, in_doubt)) in PROTOCOLS.into_iter().zip(&counts) {
+            let sum: u64 = client
+                .redis(&["GET", &format!("{protocol:?}")])
+                .unwrap()
+                .parse()
+                .unwrap();
             assert!(
                 (*answered..=answered + in_doubt).contains(&sum),
-                "{door:?} has counted {sum} at node {place}: {answered} were answered, {in_doubt} are in doubt"
+                "{protocol:?} has counted {sum} at node {place}: {answered} were answered, {in_doubt} are in doubt"
             );
         }
     }
-    say(&format!(
+    print_status(&format!(
         "{kills} kills, {reads} reads, counts and those in doubt {counts:?}; the longest times without an answer {slowest}"
     ));
     assert!(reads > 20, "hardly anything was read: {reads}");
@@ -334,7 +341,7 @@ fn rows_are_written_and_read_through_all_nodes_while_leaders_are_killed() {
 }
 
 #[test]
-fn a_table_of_several_partitions_is_one_at_each_node() {
+fn every_node_serves_a_multi_partition_table() {
     let cluster = Cluster::start(3, without_rebalancing);
     let addresses: Vec<SocketAddr> = cluster.addresses.lock().values().copied().collect();
     let ask = |node: usize, request: &str, body: &str| {
@@ -346,7 +353,7 @@ fn a_table_of_several_partitions_is_one_at_each_node() {
         ("kv.enable", "true"),
         ("kv.indexes", "land"),
     ];
-    // Each node has all of the first, and leads a part; one node has all of the second.
+    // Every node replicates all partitions of `cities`. Each partition of `towns` has one replica.
     for (table, replicas) in [("cities", 3), ("towns", 1)] {
         create_topic(addresses[0], table, (3, replicas), &configs);
         let rows: Vec<_> = (0..60)
@@ -399,7 +406,7 @@ fn a_table_of_several_partitions_is_one_at_each_node() {
             ],
         );
         assert_eq!(status, 200, "{text}");
-        // The search would find a row by now, and that row is not absent.
+        // Both commits conflict: the query now matches a row, and the `absent` condition fails.
         assert_eq!(commit(&search, &[write("cities", "b")]).0, 412);
         assert_eq!(commit("", &[write("cities", "b"), write("towns", "a")]).0, 412);
         assert_eq!(ask((node + 1) % 3, &format!("GET /kv/cities/a{node}"), "").0, 200);
@@ -409,7 +416,7 @@ fn a_table_of_several_partitions_is_one_at_each_node() {
 }
 
 #[test]
-fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
+fn redis_works_on_nodes_without_replica_or_leadership() {
     let cluster = Cluster::start(3, without_rebalancing);
     let addresses: Vec<SocketAddr> = cluster.addresses.lock().values().copied().collect();
     let configs = [
@@ -417,7 +424,7 @@ fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
         ("kv.enable", "true"),
         ("kv.value", "bytes"),
     ];
-    // One node has the first; each leads two partitions of the second.
+    // `redis` is on one node only. Each node leads two partitions of `redis-1`.
     create_topic(addresses[0], "redis", (1, 1), &configs);
     create_topic(addresses[0], "redis-1", (6, 3), &configs);
     let keys: Vec<String> = (0..12).map(|n| format!("k{n}")).collect();
@@ -429,12 +436,12 @@ fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
         assert_eq!(client.redis(&["PING"]).unwrap(), "+PONG");
         let name = format!("client-{node}");
         let named: [&[&str]; 3] = [&["SET", "a", "1"], &["CLIENT", "SETNAME", &name], &["INCR", "a"]];
-        assert_eq!(client.redis_at_once(&named).unwrap(), ":2");
+        assert_eq!(client.redis_pipeline(&named).unwrap(), ":2");
         assert_eq!(client.redis(&["CLIENT", "GETNAME"]).unwrap(), name);
         let alone: [&[&str]; 3] = [&["MULTI"], &["PING"], &["EXEC"]];
-        assert_eq!(client.redis_at_once(&alone).unwrap(), "*1");
-        assert_eq!(client.redis_answer().unwrap(), "+PONG");
-        // A transaction is done unless somebody has written what it watches.
+        assert_eq!(client.redis_pipeline(&alone).unwrap(), "*1");
+        assert_eq!(client.read_redis_reply().unwrap(), "+PONG");
+        // EXEC succeeds unless another client has written a watched key.
         for (other, done) in [(None, "*1"), (Some("7"), "*-1")] {
             client.redis(&["WATCH", "a", "none"]).unwrap();
             if let Some(value) = other {
@@ -442,12 +449,12 @@ fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
                 other.redis(&["SET", "a", value]).unwrap();
             }
             let add: [&[&str]; 3] = [&["MULTI"], &["INCR", "a"], &["EXEC"]];
-            assert_eq!(client.redis_at_once(&add).unwrap(), done, "at node {node}");
+            assert_eq!(client.redis_pipeline(&add).unwrap(), done, "at node {node}");
             if other.is_none() {
-                assert_eq!(client.redis_answer().unwrap(), ":3");
+                assert_eq!(client.read_redis_reply().unwrap(), ":3");
             }
         }
-        // What is written here is followed by reads of rows that others lead.
+        // Pipeline local writes with reads of keys that other nodes lead.
         client.redis(&["SELECT", "1"]).unwrap();
         keys.iter()
             .for_each(|key| _ = client.redis(&["SET", key, "0"]).unwrap());
@@ -461,10 +468,10 @@ fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
                 &["SET", first, "2"],
                 &["WATCH", last],
             ];
-            client.redis_at_once(&mixed).unwrap();
+            client.redis_pipeline(&mixed).unwrap();
             client.redis(&["UNWATCH"]).unwrap();
         }
-        // Who cannot be served is told so after 30 s.
+        // A stuck command would take the 30 s timeout.
         assert!(
             begun.elapsed() < Duration::from_secs(25),
             "node {node} waits for what never comes"
@@ -477,19 +484,19 @@ fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
 fn a_read_forwarded_to_a_frozen_leader_is_retried_at_its_successor() {
     let cluster = Cluster::start(4, without_rebalancing);
     let configs = [("cleanup.policy", "compact"), ("kv.enable", "true")];
-    create_topic(cluster.any(), TABLE, (1, 3), &configs);
+    create_topic(cluster.any_addr(), TABLE, (1, 3), &configs);
     let topic = cluster.await_topic(1, TABLE, "it is created", |topic| !topic.partitions.is_empty());
     let replicas = &topic.partitions[0].replica_nodes;
     let outsider = (1..=4).find(|id| !replicas.iter().any(|it| it.0 == *id)).unwrap();
     let mut client = Client::open(cluster.address(outsider)).unwrap();
-    client.put(Door::Http, "a", 1).unwrap();
+    client.put(Protocol::Http, "a", 1).unwrap();
 
     let topic = cluster.await_topic(outsider, TABLE, "it has a leader", |topic| {
         topic.partitions.first().is_some_and(|it| it.leader_id.0 > 0)
     });
     let frozen = topic.partitions[0].leader_id.0;
     cluster.pause(frozen);
-    let read = client.get(Door::Http, "a");
+    let read = client.get(Protocol::Http, "a");
     cluster.resume(frozen);
     assert_eq!(read.unwrap(), 1);
     cluster.stop();

@@ -1,4 +1,4 @@
-//! Transactions over partitions and tables that several brokers lead.
+//! Transactions across partitions and tables with different leaders.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,38 +6,38 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use crash_tests::cluster::{Addresses, Cluster, create_topic, hurried, without_rebalancing};
-use crash_tests::ending::Ending;
-use crash_tests::summary::{from_env, say};
+use crash_tests::cluster::{Addresses, Cluster, create_topic, short_intervals, without_rebalancing};
+use crash_tests::ending::StopOnDrop;
+use crash_tests::summary::{from_env, print_status};
 use rand::RngExt;
 
-use super::{Client, DOORS, Door, SURELY_NOT_DONE, leader, until};
+use super::{Client, NOT_APPLIED, PROTOCOLS, Protocol, leader, wait_for};
 
-const BYTES: [(&str, &str); 3] = [
+const BYTES_TABLE: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
     ("kv.enable", "true"),
     ("kv.value", "bytes"),
 ];
-/// Money goes between the first two over HTTP, and within the third over Redis' protocol.
+/// Transfers go between the first two tables over HTTP, and within the third over Redis.
 const BANKS: [&str; 3] = ["giro", "savings", "redis"];
 const ACCOUNTS: [&str; 6] = ["ana", "bo", "cy", "dee", "eli", "fay"];
-const DECISIONS: &str = "__table_commits";
+const COMMIT_LOG: &str = "__table_commits";
 
 /// A table, and a key.
 type Account = (&'static str, &'static str);
 
-/// It writes a receipt, too, in the table that it takes from.
+/// A bank transfer. Its transaction also writes a receipt row to the source table.
 struct Transfer {
     from: Account,
     to: Account,
     amount: i64,
     receipt: String,
-    /// `None`: nobody knows.
-    is_done: Option<bool>,
+    /// `None` if the outcome is unknown.
+    committed: Option<bool>,
 }
 
 impl Client {
-    /// Adds to rows in one transaction.
+    /// Increments several rows in one transaction.
     fn add_all(&mut self, rows: &[(&str, &str, i64)]) -> io::Result<()> {
         let write = |(topic, key, by): &(&str, &str, i64)| format!(r#"{{"topic":"{topic}","key":"{key}","add":{by}}}"#);
         let writes: Vec<_> = rows.iter().map(write).collect();
@@ -48,7 +48,7 @@ impl Client {
         }
     }
 
-    fn count(&mut self, table: &str, key: &str) -> io::Result<i64> {
+    fn get_counter(&mut self, table: &str, key: &str) -> io::Result<i64> {
         match self.http(&format!("GET /kv/{table}/{key}"), "")? {
             (200, text) => Ok(text.parse().expect("a number")),
             (404, _) => Ok(0),
@@ -56,26 +56,26 @@ impl Client {
         }
     }
 
-    /// The elements of the answer to the last of some commands.
+    /// Pipelines the commands and returns the elements of the last reply, an array.
     fn redis_list(&mut self, commands: &[&[&str]]) -> io::Result<Vec<String>> {
-        let head = self.redis_at_once(commands)?;
+        let head = self.redis_pipeline(commands)?;
         let count: i32 = head.strip_prefix('*').and_then(|it| it.parse().ok()).expect("a list");
-        (0..count).map(|_| self.redis_answer()).collect()
+        (0..count).map(|_| self.read_redis_reply()).collect()
     }
 }
 
-fn transfer(addresses: &Addresses, door: Door, receipt: String) -> Transfer {
+fn transfer(addresses: &Addresses, protocol: Protocol, receipt: String) -> Transfer {
     let mut random = rand::rng();
     let (bank, account) = (random.random_range(0..2), random.random_range(0..ACCOUNTS.len()));
     let other = ACCOUNTS[(account + random.random_range(1..ACCOUNTS.len())) % ACCOUNTS.len()];
-    let (from, to) = match door {
-        Door::Http => ((BANKS[bank], ACCOUNTS[account]), (BANKS[1 - bank], other)),
-        Door::Redis => ((BANKS[2], ACCOUNTS[account]), (BANKS[2], other)),
+    let (from, to) = match protocol {
+        Protocol::Http => ((BANKS[bank], ACCOUNTS[account]), (BANKS[1 - bank], other)),
+        Protocol::Redis => ((BANKS[2], ACCOUNTS[account]), (BANKS[2], other)),
     };
     let amount: i64 = random.random_range(1..1_000);
-    let done = Client::of_any(addresses).map(|mut client| match door {
-        Door::Http => client.add_all(&[(from.0, from.1, -amount), (to.0, to.1, amount), (from.0, &receipt, 1)]),
-        Door::Redis => {
+    let done = Client::open_any(addresses).map(|mut client| match protocol {
+        Protocol::Http => client.add_all(&[(from.0, from.1, -amount), (to.0, to.1, amount), (from.0, &receipt, 1)]),
+        Protocol::Redis => {
             let by = &*amount.to_string();
             let all: [&[&str]; 5] = [
                 &["MULTI"],
@@ -87,9 +87,9 @@ fn transfer(addresses: &Addresses, door: Door, receipt: String) -> Transfer {
             client.redis_list(&all).map(|answers| assert_eq!(answers[2], ":1"))
         }
     });
-    let is_done = match done {
+    let committed = match done {
         Ok(Ok(())) => Some(true),
-        Ok(Err(error)) if !error.to_string().contains(SURELY_NOT_DONE) => None,
+        Ok(Err(error)) if !error.to_string().contains(NOT_APPLIED) => None,
         _ => Some(false),
     };
     Transfer {
@@ -97,18 +97,18 @@ fn transfer(addresses: &Addresses, door: Door, receipt: String) -> Transfer {
         to,
         amount,
         receipt,
-        is_done,
+        committed,
     }
 }
 
-/// Looks for half a transaction: in one command, and at one node after another.
+/// Checks that no partial transaction is visible, either to one MGET or to successive reads on different nodes.
 fn audit(addresses: &Addresses) -> io::Result<()> {
-    let balances = Client::of_any(addresses)?.redis_list(&[&[&["MGET"], &ACCOUNTS[..]].concat()])?;
+    let balances = Client::open_any(addresses)?.redis_list(&[&[&["MGET"], &ACCOUNTS[..]].concat()])?;
     let sum: i64 = balances.iter().filter_map(|it| it.parse::<i64>().ok()).sum();
     assert_eq!(sum, 0, "{balances:?}");
     let mut before = 0;
     for bank in BANKS.iter().cycle().take(9) {
-        let count = Client::of_any(addresses)?.count(bank, "days")?;
+        let count = Client::open_any(addresses)?.get_counter(bank, "days")?;
         assert!(
             count >= before,
             "{bank} has counted {count} days, after another had {before}"
@@ -119,43 +119,45 @@ fn audit(addresses: &Addresses) -> io::Result<()> {
 }
 
 #[test]
-fn no_money_is_lost_or_made_while_leaders_and_the_decider_are_killed() {
+fn transfers_stay_atomic_across_leader_and_coordinator_kills() {
     let kills: usize = from_env("WEIR_TABLE_KILLS", 4);
-    let mut cluster = Cluster::start(3, hurried);
+    let mut cluster = Cluster::start(3, short_intervals);
     BANKS
         .iter()
-        .for_each(|bank| create_topic(cluster.any(), bank, (3, 3), &BYTES));
+        .for_each(|bank| create_topic(cluster.any_addr(), bank, (3, 3), &BYTES_TABLE));
     let (addresses, ends) = (&cluster.addresses.clone(), &AtomicBool::new(false));
     let (answered, audits) = (&[AtomicU64::new(0), AtomicU64::new(0)], &AtomicU64::new(0));
     let rounds = || (0_u64..).take_while(|_| !ends.load(Ordering::Relaxed));
     let go_on = || {
         for count in answered.iter().chain([audits]) {
             let enough = count.load(Ordering::Relaxed) + 5;
-            until("transactions do not go on", || {
+            wait_for("transactions do not go on", || {
                 (count.load(Ordering::Relaxed) >= enough).then_some(())
             });
         }
     };
     let transfers: Vec<Transfer> = scope(|scope| {
-        let ending = Ending(ends);
+        let ending = StopOnDrop(ends);
         let teller = |teller: usize| {
-            let all = rounds().map(move |round| transfer(addresses, DOORS[teller % 2], format!("{teller}-{round}")));
+            let all =
+                rounds().map(move |round| transfer(addresses, PROTOCOLS[teller % 2], format!("{teller}-{round}")));
             let all = all.inspect(move |it| {
-                _ = answered[teller % 2].fetch_add((it.is_done == Some(true)).into(), Ordering::Relaxed)
+                _ = answered[teller % 2].fetch_add((it.committed == Some(true)).into(), Ordering::Relaxed)
             });
             scope.spawn(move || all.collect::<Vec<_>>())
         };
         let tellers: Vec<_> = (0..4).map(teller).collect();
         let days = BANKS.map(|bank| (bank, "days", 1));
-        scope.spawn(move || rounds().for_each(|_| _ = Client::of_any(addresses).and_then(|mut it| it.add_all(&days))));
+        scope
+            .spawn(move || rounds().for_each(|_| _ = Client::open_any(addresses).and_then(|mut it| it.add_all(&days))));
         scope.spawn(move || {
             rounds().for_each(|_| _ = audits.fetch_add(audit(addresses).is_ok().into(), Ordering::Relaxed))
         });
         for kill in 0..kills {
             go_on();
             sleep(Duration::from_millis(rand::rng().random_range(0..1_000)));
-            let topic = if kill % 2 == 0 { DECISIONS } else { BANKS[kill % 3] };
-            let leader = until("nobody leads", || leader(addresses, topic));
+            let topic = if kill % 2 == 0 { COMMIT_LOG } else { BANKS[kill % 3] };
+            let leader = wait_for("nobody leads", || leader(addresses, topic));
             cluster.kill(leader);
             go_on();
             cluster.restart(leader);
@@ -163,12 +165,12 @@ fn no_money_is_lost_or_made_while_leaders_and_the_decider_are_killed() {
         drop(ending);
         tellers.into_iter().flat_map(|teller| teller.join().unwrap()).collect()
     });
-    let (mut balances, mut client) = (BTreeMap::<Account, i64>::new(), Client::of_any(addresses).unwrap());
+    let (mut balances, mut client) = (BTreeMap::<Account, i64>::new(), Client::open_any(addresses).unwrap());
     for it in &transfers {
-        let times = client.count(it.from.0, &it.receipt).unwrap();
+        let times = client.get_counter(it.from.0, &it.receipt).unwrap();
         assert_eq!(
             times,
-            it.is_done.map_or(times.min(1), i64::from),
+            it.committed.map_or(times.min(1), i64::from),
             "receipt {}",
             it.receipt
         );
@@ -179,29 +181,29 @@ fn no_money_is_lost_or_made_while_leaders_and_the_decider_are_killed() {
         let mut client = Client::open(cluster.address(node)).unwrap();
         for ((bank, key), balance) in &balances {
             assert_eq!(
-                client.count(bank, key).unwrap(),
+                client.get_counter(bank, key).unwrap(),
                 *balance,
                 "{key} of {bank} at node {node}"
             );
         }
     }
-    let in_doubt = transfers.iter().filter(|it| it.is_done.is_none()).count();
-    say(&format!(
-        "{kills} kills, {answered:?} transfers over {DOORS:?}, {in_doubt} in doubt, {audits:?} audits"
+    let in_doubt = transfers.iter().filter(|it| it.committed.is_none()).count();
+    print_status(&format!(
+        "{kills} kills, {answered:?} transfers over {PROTOCOLS:?}, {in_doubt} in doubt, {audits:?} audits"
     ));
     cluster.stop();
 }
 
 #[test]
-fn redis_has_keys_of_several_partitions_together_at_each_node() {
+fn redis_multi_key_commands_span_partitions_on_every_node() {
     let cluster = Cluster::start(3, without_rebalancing);
-    create_topic(cluster.any(), "spread", (6, 3), &BYTES);
-    // Two nodes lack this one.
+    create_topic(cluster.any_addr(), "spread", (6, 3), &BYTES_TABLE);
+    // Each partition of this table is on only one node.
     create_topic(
-        cluster.any(),
+        cluster.any_addr(),
         "cached",
         (6, 1),
-        &[&BYTES[..], &[("write.caching", "true")]].concat(),
+        &[&BYTES_TABLE[..], &[("write.caching", "true")]].concat(),
     );
     let of_all = |command| [&[command], &ACCOUNTS[..]].concat();
     let set_all = |command, value| [vec![command], ACCOUNTS.map(|key| [key, value]).concat()].concat();
@@ -221,11 +223,11 @@ fn redis_has_keys_of_several_partitions_together_at_each_node() {
         let add: [&[&str]; 4] = [&["MULTI"], &["INCR", "bo"], &["INCR", "cy"], &["EXEC"]];
         client.redis(&of_all("WATCH")).unwrap();
         other.redis(&["SET", "fay", "9"]).unwrap();
-        assert_eq!(client.redis_at_once(&add).unwrap(), "*-1");
+        assert_eq!(client.redis_pipeline(&add).unwrap(), "*-1");
         client.redis(&of_all("WATCH")).unwrap();
         assert_eq!(client.redis_list(&add).unwrap(), [":4", ":4"]);
 
-        // What is about the connection is about the client's own, whichever node has the key.
+        // CLIENT commands apply to the client's own connection, whichever node has the key.
         let id = client.redis(&["CLIENT", "ID"]).unwrap();
         for key in ACCOUNTS {
             let own: [&[&str]; 5] = [
@@ -240,7 +242,7 @@ fn redis_has_keys_of_several_partitions_together_at_each_node() {
         }
 
         client
-            .redis_at_once(&[&["PEXPIRE", "dee", "20"], &["PEXPIRE", "eli", "20"]])
+            .redis_pipeline(&[&["PEXPIRE", "dee", "20"], &["PEXPIRE", "eli", "20"]])
             .unwrap();
         sleep(Duration::from_millis(30));
         assert_eq!(other.redis(&["GET", "dee"]).unwrap(), "$-1");
