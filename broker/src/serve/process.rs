@@ -9,9 +9,8 @@ use weir_network::server::Workers;
 
 use super::ServeError;
 
-/// Minimum number of connection threads, so that one append throttled by the kernel does not stall all connections.
-/// More threads than cores would mean smaller batches and more context switches.
-const MIN_WORKERS: usize = 2;
+/// With fewer threads, one blocked append or a few busy connections delay too many others, which raises tail latency.
+const MIN_WORKERS: usize = 4;
 
 /// `survives_hung_disk`: the broker can still serve other directories or redirect clients if a disk hangs.
 pub(super) fn start_workers(survives_hung_disk: bool) -> Result<Workers, ServeError> {
