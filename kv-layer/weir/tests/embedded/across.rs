@@ -87,3 +87,23 @@ async fn failure_in_one_table_aborts_whole_transaction() {
     gone.await.unwrap();
     assert!(!db.kv("oslo").exists("ana").await.unwrap() && db.kv("rome").exists("ana").await.unwrap());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_of_missing_tables_prevent_write_skew() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Weir::open(dir.path()).unwrap();
+    for round in 0..10 {
+        let claim = async |own: &str, other: &str| {
+            let claimed = db.transaction(async |tx| {
+                let is_free = tx.kv(&format!("{other}{round}")).get("claim").await?.is_none();
+                if is_free {
+                    tx.kv(&format!("{own}{round}")).put("claim", "1").await?;
+                }
+                Ok(is_free)
+            });
+            claimed.await.unwrap()
+        };
+        let (first, second) = tokio::join!(claim("a", "b"), claim("b", "a"));
+        assert_ne!(first, second, "round {round}");
+    }
+}
