@@ -1,6 +1,6 @@
-//! Simulation of a whole node, from a seed.
+//! Deterministic simulations of a single node and of a cluster.
 //!
-//! Invariant: a run follows from its seed and its options alone: the same seed gives the same trace, byte for byte.
+//! Invariant: a run depends only on its seed and options. The same seed gives the same trace, byte for byte.
 
 pub mod cluster;
 pub mod seeds;

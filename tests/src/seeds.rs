@@ -1,5 +1,5 @@
-//! What the tests of each simulation do with its seeds: `PREFIX_SEEDS` says how many run, `PREFIX_FIRST` from which on, and `PREFIX_SEED`
-//! replays one and prints what happens.
+//! Runs a simulation's seeds from tests. `PREFIX_SEEDS` sets the number of seeds, `PREFIX_FIRST` the first seed, and
+//! `PREFIX_SEED` replays one seed with a trace.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,22 +14,22 @@ use crate::simulation::{Report, Violation};
 
 const UNPOISONED: &str = "no thread panics with it";
 
-/// What a variable of the environment says, if it is a number.
-pub fn number(variable: &str) -> Option<u64> {
+/// Parses an environment variable as a number.
+pub fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Runs the seeds, `usual` of them where nobody says how many. `run` gets a seed, and whether it is to print.
-pub fn keep_invariants(prefix: &str, usual: u64, run: impl Fn(u64, bool) -> Result<Report, Violation> + Sync) {
-    if let Some(seed) = replayed(prefix) {
+/// Runs the seeds and panics if any violates an invariant. `run` takes a seed and whether to print the trace.
+pub fn check_seeds(prefix: &str, default_count: u64, run: impl Fn(u64, bool) -> Result<Report, Violation> + Sync) {
+    if let Some(seed) = replay_seed(prefix) {
         match run(seed, true) {
             Ok(report) => eprintln!("{report}"),
             Err(violation) => panic!("{violation}"),
         }
         return;
     }
-    let first = number(&format!("{prefix}_FIRST")).unwrap_or(0);
-    let count = number(&format!("{prefix}_SEEDS")).unwrap_or(usual);
+    let first = env_number(&format!("{prefix}_FIRST")).unwrap_or(0);
+    let count = env_number(&format!("{prefix}_SEEDS")).unwrap_or(default_count);
     let violations = Mutex::new(Vec::new());
     let total = run_all(first, count, cores(), |seed| {
         let result = run(seed, false).map_err(|violation| violations.lock().expect(UNPOISONED).push(violation));
@@ -48,12 +48,12 @@ pub fn cores() -> u64 {
     std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64)
 }
 
-/// Runs so many seeds from the first on, side by side; the sum of the reports of those that have one.
+/// Runs `count` seeds in parallel, starting at `first`, and sums their reports.
 pub fn run_all(first: u64, count: u64, threads: u64, run: impl Fn(u64) -> Option<Report> + Sync) -> Report {
     let (next, total) = (AtomicU64::new(0), Mutex::new(Report::default()));
     let seeds = || {
-        let place = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|place| *place < count);
-        first.checked_add(place?)
+        let index = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count);
+        first.checked_add(index?)
     };
     std::thread::scope(|scope| {
         for _ in 0..threads.min(count) {
@@ -69,7 +69,7 @@ pub fn run_all(first: u64, count: u64, threads: u64, run: impl Fn(u64) -> Option
 
 /// A bug that a test can plant in its own thread.
 pub trait Plantable: Copy + std::fmt::Debug {
-    /// Plants it, or removes the one that is planted.
+    /// Enables the bug; `None` disables it.
     fn plant(bug: Option<Self>);
 }
 
@@ -91,15 +91,15 @@ impl Plantable for ServiceBug {
     }
 }
 
-/// Plants a bug, which one of these seeds has to show.
-pub fn catch<B: Plantable>(
+/// Plants a bug and asserts that at least one of the seeds detects it.
+pub fn assert_caught<B: Plantable>(
     bug: B,
     seeds: impl Iterator<Item = u64>,
     prefix: &str,
     run: impl Fn(u64, bool) -> Result<Report, Violation>,
 ) {
     B::plant(Some(bug));
-    if let Some(seed) = replayed(prefix) {
+    if let Some(seed) = replay_seed(prefix) {
         run(seed, true).expect_err("the bug shows");
         return;
     }
@@ -116,14 +116,14 @@ pub fn catch<B: Plantable>(
     panic!("{bug:?} is not caught by its seeds; if they are stale, `./test reseed` prints new ones");
 }
 
-/// The seed that is to be replayed, and whose events are printed.
-fn replayed(prefix: &str) -> Option<u64> {
-    let seed = number(&format!("{prefix}_SEED"))?;
+/// Returns the seed in `PREFIX_SEED`, if set, and enables log output.
+fn replay_seed(prefix: &str) -> Option<u64> {
+    let seed = env_number(&format!("{prefix}_SEED"))?;
     print_events();
     Some(seed)
 }
 
-/// From now on what the nodes log is printed, too: `RUST_LOG` says what.
+/// Prints the nodes' log events to stderr, filtered by `RUST_LOG`.
 pub fn print_events() {
     let filter = EnvFilter::builder()
         .with_default_directive(LevelFilter::INFO.into())

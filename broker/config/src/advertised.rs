@@ -1,32 +1,31 @@
-//! `advertised.listeners`: which address belongs to which listener.
+//! Matches the entries of `advertised.listeners` to listeners.
 //!
-//! Invariant: every listener gets an address that a client can connect to. What stands there for no listener is told, in
-//! a warning where nothing is lost by it, else in a refusal.
+//! Invariant: every listener gets an address that clients can connect to. An entry without a listener causes a warning
+//! if it is harmless, and an error otherwise.
 
 use super::settings::{Origin, Settings};
-use super::stale_advertised::{are_listeners_newer, is_of_overridden};
+use super::stale_advertised::{listeners_take_precedence, matches_overridden};
 use super::{ConfigError, HostPort};
 
 const NAME: &str = "advertised.listeners";
 
-/// A listener's name and an address.
-type Named = (String, HostPort);
+/// A listener name and its address.
+type Entry = (String, HostPort);
 
-/// The addresses that were set for listeners.
+/// The configured advertised addresses.
 pub(super) struct Advertised {
-    by_listener: Vec<Named>,
-    /// Sentences for the log.
+    by_listener: Vec<Entry>,
     pub(super) warnings: Vec<String>,
 }
 
 impl Advertised {
-    /// Finds the listener of each address in `all`.
-    pub(super) fn new(settings: &Settings, listeners: &[Named], all: Vec<Named>) -> Result<Self, ConfigError> {
+    /// Matches each address in `all` to its listener.
+    pub(super) fn new(settings: &Settings, listeners: &[Entry], all: Vec<Entry>) -> Result<Self, ConfigError> {
         let (origin, listeners_origin) = (settings.origin(NAME), settings.origin("listeners"));
-        let is_older = are_listeners_newer(&listeners_origin, &origin);
-        let of_hidden: Vec<HostPort> = all
+        let is_overridden = listeners_take_precedence(&listeners_origin, &origin);
+        let stale: Vec<HostPort> = all
             .iter()
-            .filter(|(name, address)| is_older && is_of_overridden(settings, &origin, name, address))
+            .filter(|(name, address)| is_overridden && matches_overridden(settings, &origin, name, address))
             .map(|(_, address)| address.clone())
             .collect();
         let conflict = |problem| {
@@ -34,19 +33,19 @@ impl Advertised {
             Err(ConfigError::Conflict { origin, problem })
         };
         let mut warnings = Vec::new();
-        let (mut by_listener, mut left): (Vec<Named>, Vec<Named>) =
+        let (mut by_listener, mut unmatched): (Vec<Entry>, Vec<Entry>) =
             all.into_iter().partition(|(name, _)| find(listeners, name).is_some());
         let missing: Vec<&str> = listeners
             .iter()
             .map(|(name, _)| name.as_str())
             .filter(|name| find(&by_listener, name).is_none())
             .collect();
-        if let ([listener], [_], []) = (listeners, &left[..], &by_listener[..]) {
-            // One listener and one address belong together, whatever their names.
-            by_listener.extend(left.pop().map(|(_, address)| (listener.0.clone(), address)));
-        } else if !left.is_empty() {
-            let names = names(&left);
-            if is_older {
+        if let ([listener], [_], []) = (listeners, &unmatched[..], &by_listener[..]) {
+            // A single address applies to a single listener, even if their names differ.
+            by_listener.extend(unmatched.pop().map(|(_, address)| (listener.0.clone(), address)));
+        } else if !unmatched.is_empty() {
+            let names = names(&unmatched);
+            if is_overridden {
                 warnings.push(format!(
                     "{origin}: {NAME} entry {names} has no effect: {listeners_origin} sets other listeners"
                 ));
@@ -56,7 +55,7 @@ impl Advertised {
                 ));
             } else {
                 let each: Vec<String> = missing.iter().map(|name| format!("{name}://HOST:PORT")).collect();
-                // A flag takes one address.
+                // The flag takes only one address, so suggest `--set`.
                 let how = match origin {
                     Origin::Flag(_) => format!("with --set {NAME}={}", each.join(",")),
                     _ => format!("as {}", each[0]),
@@ -72,23 +71,23 @@ impl Advertised {
                 missing.join(", ")
             ));
         }
-        if is_older {
-            // A listener with a free port is at none that was known before.
-            let leads_elsewhere = |(name, address): &Named| {
+        if is_overridden {
+            // A listener on an ephemeral port (0) cannot match a previously configured address.
+            let is_stale = |(name, address): &Entry| {
                 let port = find(listeners, name).map_or(0, |listener| listener.port);
-                port == 0 || (port != address.port && of_hidden.contains(address))
+                port == 0 || (port != address.port && stale.contains(address))
             };
-            let (dropped, kept): (Vec<Named>, _) = by_listener.into_iter().partition(leads_elsewhere);
+            let (dropped, kept): (Vec<Entry>, _) = by_listener.into_iter().partition(is_stale);
             by_listener = kept;
-            warnings.extend((!dropped.is_empty()).then(|| no_effect(&origin, &listeners_origin, listeners, &dropped)));
+            warnings.extend((!dropped.is_empty()).then(|| warning(&origin, &listeners_origin, listeners, &dropped)));
         }
         if matches!(origin, Origin::Preset(_)) {
-            // It is not the reader who advertised this.
+            // The value comes from a preset, not from the user, so do not warn about it.
             warnings.clear();
         }
-        // Without a host it is this machine's name that is meant.
-        let leads_nowhere = |address: &HostPort| address.is_wildcard() && !address.host.is_empty();
-        match by_listener.iter().find(|(_, address)| leads_nowhere(address)) {
+        // An empty host means this machine's host name.
+        let is_unreachable = |address: &HostPort| address.is_wildcard() && !address.host.is_empty();
+        match by_listener.iter().find(|(_, address)| is_unreachable(address)) {
             Some((_, address)) => conflict(format!(
                 "clients cannot connect to {address}: advertise a name or an address of this host"
             )),
@@ -96,8 +95,8 @@ impl Advertised {
         }
     }
 
-    /// What the clients of a listener are told.
-    pub(super) fn of(&self, name: &str, listen: &HostPort, host_name: &str) -> HostPort {
+    /// The address to advertise for a listener.
+    pub(super) fn address_for(&self, name: &str, listen: &HostPort, host_name: &str) -> HostPort {
         let default = || HostPort {
             host: match listen.is_wildcard() {
                 true => host_name.to_owned(),
@@ -113,12 +112,12 @@ impl Advertised {
     }
 }
 
-fn find<'a>(all: &'a [Named], name: &str) -> Option<&'a HostPort> {
+fn find<'a>(all: &'a [Entry], name: &str) -> Option<&'a HostPort> {
     all.iter().find(|(other, _)| other == name).map(|(_, address)| address)
 }
 
-/// What is said of addresses that clients are not told, with those that they are told.
-fn no_effect(origin: &Origin, listeners_origin: &Origin, listeners: &[Named], dropped: &[Named]) -> String {
+/// The warning that lists the ignored addresses and the addresses advertised instead.
+fn warning(origin: &Origin, listeners_origin: &Origin, listeners: &[Entry], dropped: &[Entry]) -> String {
     let old: Vec<String> = dropped.iter().map(|(_, address)| address.to_string()).collect();
     let new = dropped.iter().filter_map(|(name, _)| find(listeners, name));
     let new: Vec<String> = new.map(HostPort::to_string).collect();
@@ -130,7 +129,7 @@ fn no_effect(origin: &Origin, listeners_origin: &Origin, listeners: &[Named], dr
     )
 }
 
-fn names(all: &[Named]) -> String {
+fn names(all: &[Entry]) -> String {
     let names: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
     names.join(", ")
 }

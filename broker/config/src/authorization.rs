@@ -9,10 +9,9 @@ use super::{ConfigError, Settings};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
-/// What holds without one.
 pub(super) const NO_AUTHORIZER: &str = "no authorizer is configured, so all clients have full access";
-/// Kafka's own, and the one that it had with ZooKeeper, which reads rules alike.
-const CLASSES: [&str; 2] = [
+/// Kafka's KRaft authorizer and its ZooKeeper-era authorizer, which evaluate ACLs the same way.
+const AUTHORIZER_CLASSES: [&str; 2] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "kafka.security.authorizer.AclAuthorizer",
 ];
@@ -20,27 +19,27 @@ const SUPER_USERS: &str = "super.users";
 const OPEN: &str = "allow.everyone.if.no.acl.found";
 const AUDIT_TO: &str = "weir.audit.to";
 
-/// Access rules, and the audit log.
+/// ACL and audit log settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessConfig {
-    /// `None` without `authorizer.class.name`. The user of `weir.admin.user` is among its super users.
+    /// `None` if `authorizer.class.name` is not set. The super users include `weir.admin.user`.
     pub policy: Option<Policy>,
     /// `weir.max.acls`.
     pub max_rules: usize,
-    /// `weir.audit.to`; `None` is nowhere.
+    /// `weir.audit.to`; `None` disables the audit log.
     pub audit_to: Option<AuditTarget>,
     /// `weir.audit.lines.per.second`.
     pub audit_lines_per_second: u64,
 }
 
-/// Where the audit log goes.
+/// The destination of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuditTarget {
-    /// Into the broker's log.
+    /// The broker's log.
     Log,
-    /// To the end of a file.
+    /// A file, which is appended to.
     File(PathBuf),
-    /// Into a topic, a record for each line.
+    /// A topic, with one record per line.
     Topic(String),
 }
 
@@ -48,7 +47,7 @@ impl AccessConfig {
     pub(super) fn new(settings: &Settings) -> Result<Self, ConfigError> {
         let policy = policy(settings)?;
         let audit_to = match text(settings, AUDIT_TO) {
-            Some(text) => target(&text).map_err(|problem| conflict(settings, AUDIT_TO, problem))?,
+            Some(text) => parse_audit_target(&text).map_err(|problem| conflict(settings, AUDIT_TO, problem))?,
             None => policy.as_ref().map(|_| AuditTarget::Log),
         };
         Ok(AccessConfig {
@@ -60,13 +59,13 @@ impl AccessConfig {
     }
 }
 
-/// What is set for an authorizer that there is not.
+/// Warns about authorizer settings that are set without an authorizer.
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {
-    let is_in_vain = |name: &&str| text(settings, name).is_some() && text(settings, AUTHORIZER).is_none();
+    let has_no_effect = |name: &&str| text(settings, name).is_some() && text(settings, AUTHORIZER).is_none();
     let warning = |name| format!("{}: {name} has no effect: {NO_AUTHORIZER}", settings.origin(name));
     [SUPER_USERS, OPEN]
         .into_iter()
-        .filter(is_in_vain)
+        .filter(has_no_effect)
         .map(warning)
         .collect()
 }
@@ -75,10 +74,10 @@ fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {
     let Some(class) = text(settings, AUTHORIZER) else {
         return Ok(None);
     };
-    if !CLASSES.contains(&class.as_str()) {
+    if !AUTHORIZER_CLASSES.contains(&class.as_str()) {
         let problem = format!(
             "{AUTHORIZER} names a Java class, which Weir cannot load: use {}",
-            CLASSES[0]
+            AUTHORIZER_CLASSES[0]
         );
         return Err(conflict(settings, AUTHORIZER, problem));
     }
@@ -96,7 +95,7 @@ fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {
     }))
 }
 
-fn target(text: &str) -> Result<Option<AuditTarget>, String> {
+fn parse_audit_target(text: &str) -> Result<Option<AuditTarget>, String> {
     let is_topic = |name| validate_topic_name(name).is_ok() && !is_internal_topic(name);
     match text.split_once(':') {
         None if text == "none" => Ok(None),

@@ -1,6 +1,6 @@
-//! The configuration of a broker, in the types that its parts need.
+//! A broker's typed configuration.
 //!
-//! Invariant: all values were checked, alone and against each other; nobody who reads a field checks it again.
+//! Invariant: all values are validated here, alone and against each other, and need no later checks.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,76 +24,70 @@ use storage::memory::Budget;
 use weir_coordinator::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
 use weir_coordinator::transaction::TransactionConfig;
 
-/// The one `replica.selector.class` that sends consumers to other replicas than the leader.
+/// The only `replica.selector.class` that enables fetching from followers.
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// A broker's configuration. Each field is the property of its name unless said otherwise.
+/// A broker's configuration. Unless documented otherwise, each field holds the property of the same name.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BrokerConfig {
-    /// `node.id`, or `broker.id` where only that is set or in a stronger place.
+    /// `node.id`, or `broker.id` if only that is set or it has higher precedence.
     pub node_id: i32,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// The first of `log.dirs`, or of `log.dir` where only that is set.
+    /// The first entry of `log.dirs`, or of `log.dir` if only that is set.
     pub data_dir: PathBuf,
-    /// The others.
+    /// The remaining log directories.
     pub further_dirs: Vec<PathBuf>,
-    /// Where its key comes from, if it is encrypted.
+    /// The key source, if encryption at rest is enabled.
     pub encryption: Option<KeySource>,
-    /// Tiered storage, if it is on.
+    /// `None` if tiered storage is disabled.
     pub remote: Option<RemoteConfig>,
-    /// The other nodes, where there are any.
+    /// `None` for a standalone broker.
     pub cluster: Option<ClusterConfig>,
-    /// Addresses for clients.
     pub listeners: Listeners,
     /// `weir.admin.listen`.
     pub admin_listen: HostPort,
-    /// The listener whose TLS and login the admin listener has, if it has any: see `weir.admin.listener.name`.
+    /// The listener whose TLS and authentication settings the admin listener uses, if any: see
+    /// `weir.admin.listener.name`.
     pub admin_security: Option<String>,
-    /// Connections that have not shown yet who they are.
+    /// Limits for unauthenticated connections.
     pub handshakes: HandshakeConfig,
-    /// Connections and requests.
     pub network: NetworkConfig,
-    /// The protocols beside Kafka's.
+    /// The gateway protocols: HTTP, gRPC, Redis and PostgreSQL.
     pub doors: DoorsConfig,
-    /// Access rules, and the audit log.
     pub access: AccessConfig,
-    /// Stored users, and delegation tokens.
+    /// Stored credentials and delegation tokens.
     pub users: UsersConfig,
-    /// Topics and partitions.
     pub topics: TopicsConfig,
-    /// Logs, their cleaner, and the producers that they remember.
+    /// Log, log cleaner and producer state settings.
     pub node: NodeConfig,
-    /// Groups.
     pub groups: GroupsConfig,
-    /// Committed offsets.
     pub offsets: OffsetsConfig,
-    /// Transactions.
     pub transactions: TransactionsConfig,
-    /// How share groups get their records.
+    /// Record delivery settings of share groups.
     pub shares: weir_coordinator::share::ShareConfig,
     host_name: String,
     /// See [`BrokerConfig::as_standalone`].
     is_standalone: bool,
     reloadable: Reloadable,
-    /// Warnings about the environment, which the settings do not hold.
+    /// Warnings about environment variables, which are not part of `Settings`.
     pub(super) environment_warnings: Vec<String>,
     has_vendor_settings: bool,
 }
 
-/// Connections and requests.
+/// Connection and request limits.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NetworkConfig {
     pub socket_listen_backlog_size: i32,
-    /// `None` leaves the system's default.
+    /// `None` uses the operating system's default.
     pub socket_receive_buffer_bytes: Option<usize>,
-    /// `None` leaves the system's default.
+    /// `None` uses the operating system's default.
     pub socket_send_buffer_bytes: Option<usize>,
-    /// For Produce.
+    /// The size limit of Produce requests.
     pub socket_request_max_bytes: usize,
     /// `weir.max.request.bytes`: for all requests but Produce, and never above `socket.request.max.bytes`.
     pub max_request_bytes: usize,
-    /// `None` is no limit.
+    /// `None` means unlimited.
     pub queued_max_request_bytes: Option<usize>,
     /// `weir.max.pipelined.requests`.
     pub max_pipelined_requests: usize,
@@ -107,11 +101,11 @@ pub struct NetworkConfig {
     pub max_cold_reads: usize,
     pub max_connections: usize,
     pub max_connections_per_ip: usize,
-    /// By address or name of the client's host.
+    /// Keyed by the client's IP address or host name.
     pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
-    /// Their windows, and the rates and listeners' limits of connections.
+    /// Quota windows, connection rate limits and per-listener connection limits.
     pub quotas: super::quotas::QuotaConfig,
-    /// `None` is for ever.
+    /// `None` disables the idle timeout.
     pub connections_max_idle_ms: Option<u64>,
     pub max_incremental_fetch_session_cache_slots: usize,
     /// `weir.max.fetch.session.partitions`.
@@ -123,20 +117,20 @@ pub struct NetworkConfig {
     pub telemetry_max_bytes: usize,
 }
 
-/// The protocols beside Kafka's.
+/// Settings of the gateway protocols (`weir.doors`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct DoorsConfig {
-    /// `weir.doors` has `http`.
+    /// Whether `weir.doors` includes `http`.
     pub http: bool,
-    /// `weir.doors` has `grpc`.
+    /// Whether `weir.doors` includes `grpc`.
     pub grpc: bool,
-    /// `weir.doors` has `redis`.
+    /// Whether `weir.doors` includes `redis`.
     pub redis: bool,
     /// `weir.schema.registry.open`.
     pub is_registry_open: bool,
     /// `weir.console`.
     pub console: String,
-    /// `weir.doors` has `postgres`.
+    /// Whether `weir.doors` includes `postgres`.
     pub postgres: bool,
     /// `weir.sql.max.queries`.
     pub sql_max_queries: usize,
@@ -150,7 +144,7 @@ pub struct DoorsConfig {
     pub allowed_origins: Vec<String>,
 }
 
-/// Topics and partitions.
+/// Defaults and limits for topics and partitions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicsConfig {
     pub num_partitions: i32,
@@ -163,18 +157,18 @@ pub struct TopicsConfig {
     pub max_config_bytes: usize,
     /// `weir.max.client.metrics.subscriptions`.
     pub max_client_metrics_subscriptions: usize,
-    /// What holds for a topic without overrides.
+    /// The configuration of a topic without overrides.
     pub defaults: TopicConfig,
 }
 
-/// Groups; the fields are the properties `group.*`.
+/// The `group.*` properties.
 #[derive(Debug, Clone, PartialEq)]
 pub struct GroupsConfig {
     pub min_session_timeout_ms: i32,
     pub max_session_timeout_ms: i32,
     pub initial_rebalance_delay_ms: i32,
     pub max_size: usize,
-    /// `group.share.*`, as far as they are about members.
+    /// The membership settings among `group.share.*`.
     pub share: ShareGroupConfig,
     /// `group.consumer.*`.
     pub consumer: ConsumerConfig,
@@ -190,11 +184,11 @@ pub struct GroupsConfig {
     pub max_memory_bytes: usize,
 }
 
-/// Committed offsets; the fields are the properties `offsets.*`.
+/// The `offsets.*` properties.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OffsetsConfig {
     pub topic_num_partitions: i32,
-    /// As it is set: see [`OffsetsConfig::replication_factor`].
+    /// The configured value. See [`OffsetsConfig::replication_factor`] for the effective value.
     pub topic_replication_factor: i16,
     pub topic_segment_bytes: i32,
     /// `offsets.retention.minutes`, in milliseconds.
@@ -206,10 +200,8 @@ pub struct OffsetsConfig {
     pub commit_timeout_ms: u64,
 }
 
-/// Transactions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TransactionsConfig {
-    /// What their coordinators obey.
     pub coordinator: TransactionConfig,
     /// `transaction.partition.verification.enable`.
     pub verifies_partitions: bool,
@@ -218,7 +210,7 @@ pub struct TransactionsConfig {
 }
 
 impl OffsetsConfig {
-    /// The replicas of `__consumer_offsets` in a cluster of so many brokers: what is set, capped at the brokers.
+    /// The replication factor of `__consumer_offsets`: the configured value, capped at the number of brokers.
     pub fn replication_factor(&self, brokers: usize) -> i16 {
         self.topic_replication_factor
             .min(i16::try_from(brokers.max(1)).unwrap_or(i16::MAX))
@@ -226,8 +218,8 @@ impl OffsetsConfig {
 
     /// The overrides that `__consumer_offsets` is created with.
     pub fn topic_overrides(&self) -> Overrides {
-        const LEAST_SEGMENT_BYTES: i32 = 1 << 20;
-        let segment = if self.topic_segment_bytes < LEAST_SEGMENT_BYTES {
+        const MIN_SEGMENT_BYTES: i32 = 1 << 20;
+        let segment = if self.topic_segment_bytes < MIN_SEGMENT_BYTES {
             "internal.segment.bytes"
         } else {
             "segment.bytes"
@@ -241,8 +233,8 @@ impl OffsetsConfig {
 }
 
 impl BrokerConfig {
-    /// Builds the configuration. `host_name` is this host's name, for clients to connect to where the broker listens on
-    /// every address and no other name is set.
+    /// Builds the configuration. `host_name` is advertised for listeners that bind a wildcard address and have no
+    /// advertised address.
     pub fn new(settings: Settings, host_name: &str) -> Result<Self, ConfigError> {
         Self::build(settings, host_name, false)
     }
@@ -250,9 +242,9 @@ impl BrokerConfig {
     fn build(settings: Settings, host_name: &str, is_standalone: bool) -> Result<Self, ConfigError> {
         let node = NodeConfig::new(settings.clone())?;
         check_values(&settings)?;
-        let node_id = node_id::of(&settings)?;
+        let node_id = node_id::resolve(&settings)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
-        let (data_dir, further_dirs) = super::log_dirs::of(&settings)?;
+        let (data_dir, further_dirs) = super::log_dirs::read(&settings)?;
         let (mut listeners, admin_listen) = (Listeners::new(&settings, host_name)?, admin_listen(&settings)?);
         let cluster = match is_standalone {
             true => None,
@@ -261,7 +253,7 @@ impl BrokerConfig {
         if let Some(cluster) = &cluster {
             listeners.controller = controller_listener::new(&settings, cluster, &listeners.clients)?;
         }
-        let lenders = match listeners.clients.is_empty() {
+        let candidates = match listeners.clients.is_empty() {
             true => listeners.controller.as_slice(),
             false => &listeners.clients,
         };
@@ -271,9 +263,9 @@ impl BrokerConfig {
             rack: settings.text("broker.rack"),
             data_dir,
             further_dirs,
-            encryption: KeySource::of(&settings)?,
+            encryption: KeySource::for_data_dir(&settings)?,
             remote: RemoteConfig::of(&settings)?,
-            admin_security: secured::of_admin(&settings, lenders, &admin_listen)?,
+            admin_security: secured::admin_security(&settings, candidates, &admin_listen)?,
             listeners,
             admin_listen,
             handshakes: HandshakeConfig::new(&settings),
@@ -339,12 +331,12 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// The same broker after requests have set values on all brokers of the cluster and on this one.
+    /// Returns this configuration with the cluster-wide and per-broker dynamic overrides applied.
     pub fn with_dynamic(&self, cluster_wide: &Overrides, this_broker: &Overrides) -> Result<Self, ConfigError> {
         let settings = self.settings().with_dynamic(cluster_wide, this_broker)?;
         let name = "max.connections";
         if (cluster_wide.contains_key(name) || this_broker.contains_key(name)) && settings.count(name) == 0 {
-            // Kafka's limiter of connections refuses it; nobody could connect to change it back.
+            // Kafka rejects this too: no client could connect to change it back.
             return Err(ConfigError::Conflict {
                 origin: Origin::Request("broker"),
                 problem: "max.connections must be at least 1, or no client could connect to change it".to_owned(),
@@ -354,8 +346,8 @@ impl BrokerConfig {
         Ok(config.with_reloadable(self.reloadable.clone()))
     }
 
-    /// The same broker without a cluster, if its list has a single entry. Earlier releases ran such a broker standalone whatever its roles,
-    /// and a data directory that they made belongs to no other cluster.
+    /// Returns a standalone variant of this configuration if its controller list has a single entry. Earlier releases
+    /// ran such a broker standalone regardless of its roles, so their data directories belong to no other cluster.
     pub fn as_standalone(&self) -> Option<Self> {
         let has_one_entry = self.cluster.as_ref()?.declaration.list.len() == 1;
         if !has_one_entry || self.is_controller_only() {
@@ -400,7 +392,7 @@ impl BrokerConfig {
         self.has_vendor_settings
     }
 
-    /// What holds for a topic with these overrides.
+    /// The effective configuration of a topic with these overrides.
     pub fn topic(&self, overrides: &Overrides, kind: TopicKind) -> TopicConfig {
         TopicConfig::resolve(self.settings(), overrides, kind)
     }
@@ -410,18 +402,18 @@ impl BrokerConfig {
         self.node.settings()
     }
 
-    /// Why this broker must not start on a new data directory: its settings are for one of several brokers, but make it join none.
-    /// `local` returns those addresses of a host name that belong to this machine.
+    /// Returns why the broker must not start on a new data directory, if its settings describe a cluster member but
+    /// would run it standalone. `local` resolves a host name to those of its addresses that belong to this machine.
     pub fn refusal_to_start_alone(&self, local: &dyn Fn(&str) -> Vec<std::net::IpAddr>) -> Option<String> {
         match self.cluster {
-            None => standalone::refusal(self.settings(), self.node_id, local),
+            None => standalone::startup_error(self.settings(), self.node_id, local),
             Some(_) => None,
         }
     }
 
-    /// What was set and has no effect, a sentence each, to be logged once at start.
+    /// Warnings about settings that have no effect, to be logged once at startup.
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = super::warnings::without_effect(self.settings());
+        let mut warnings = super::warnings::ignored_settings(self.settings());
         warnings.extend(self.settings().remarks().iter().cloned());
         warnings.extend(self.listeners.warnings.iter().cloned());
         match &self.cluster {
@@ -485,21 +477,21 @@ impl NetworkConfig {
     }
 }
 
-/// A LONG or INT that its check keeps from being negative.
+/// Reads a LONG or INT property that is validated to be non-negative.
 fn unsigned(settings: &Settings, name: &str) -> u64 {
     u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
 }
 
-/// What Kafka's broker checks beyond each property's own check.
+/// The checks that Kafka applies in addition to each property's own validator.
 fn check_values(settings: &Settings) -> Result<(), ConfigError> {
-    for (name, least) in [
+    for (name, min) in [
         ("group.initial.rebalance.delay.ms", 0),
         ("group.min.session.timeout.ms", 1),
         ("default.replication.factor", 1),
         ("offset.metadata.max.bytes", 0),
     ] {
-        if settings.long(name) < least {
-            return Err(conflict(settings, name, format!("{name} must be at least {least}")));
+        if settings.long(name) < min {
+            return Err(conflict(settings, name, format!("{name} must be at least {min}")));
         }
     }
     if settings.long("group.min.session.timeout.ms") > settings.long("group.max.session.timeout.ms") {
@@ -530,7 +522,7 @@ fn per_ip_overrides(settings: &Settings) -> Result<BTreeMap<String, usize>, Conf
     parse_per_ip_overrides(&value).ok_or_else(|| invalid(settings, NAME, InvalidValue::Malformed { expected }))
 }
 
-/// Reads a value of `max.connections.per.ip.overrides`: connections by host. `None`: it is none.
+/// Parses `max.connections.per.ip.overrides` into connection limits by host. Returns `None` if the value is malformed.
 pub fn parse_per_ip_overrides(value: &str) -> Option<BTreeMap<String, usize>> {
     let entry = |entry: &str| {
         let (host, count) = entry.trim().rsplit_once(':')?;

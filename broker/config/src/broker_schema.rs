@@ -1,4 +1,4 @@
-//! What the controller asks about properties, answered from the table.
+//! Config validation and lookups for the controller, based on the property table.
 
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::protocol::StrBytes;
@@ -13,9 +13,8 @@ use node::metadata::image::{Image, Overrides, ResourceType};
 /// The properties of each kind of resource, as this broker knows them.
 #[derive(Clone, Copy)]
 pub struct BrokerSchema<'a> {
-    /// The broker's configuration.
     pub config: &'a BrokerConfig,
-    /// The image that is decided on: a broker's values are checked together with those set on all brokers.
+    /// The current metadata. Per-broker overrides are validated together with its cluster-wide overrides.
     pub image: &'a Image,
 }
 
@@ -40,7 +39,7 @@ impl BrokerSchema<'_> {
         }
     }
 
-    fn check_except_left_overs(
+    fn check_ignoring_legacy(
         &self,
         kind: ResourceType,
         resource: &str,
@@ -54,17 +53,17 @@ impl BrokerSchema<'_> {
         if kind == ResourceType::Link || self.check(kind, resource, current).is_ok() {
             return Err(error);
         }
-        // A stored value that an older release allowed must not stand in the way of changing others.
-        let is_left_over = |name: &String, value: &String| {
+        // A stored value that only an older release allowed must not block changes to other properties.
+        let is_legacy = |name: &String, value: &String| {
             let alone = Overrides::from([(name.clone(), value.clone())]);
             current.get(name) == Some(value) && self.check(kind, resource, &alone).is_err()
         };
-        let mut sound = overrides.clone();
-        sound.retain(|name, value| !is_left_over(name, value));
-        if sound.len() == overrides.len() {
+        let mut valid = overrides.clone();
+        valid.retain(|name, value| !is_legacy(name, value));
+        if valid.len() == overrides.len() {
             return Err(error);
         }
-        self.check(kind, resource, &sound)
+        self.check(kind, resource, &valid)
     }
 
     fn check_broker(&self, resource: &str, overrides: &Overrides) -> Result<(), ConfigError> {
@@ -78,8 +77,8 @@ impl BrokerSchema<'_> {
     }
 }
 
-/// Kafka names bad broker properties by the request's error, not the configuration's; and of those of client metrics
-/// the ones that nobody knows, and an interval out of its bounds.
+/// Kafka returns INVALID_REQUEST instead of INVALID_CONFIG for bad broker properties, and for client metrics properties
+/// that are unknown or out of range.
 fn refusal_kind(kind: ResourceType, error: &ConfigError) -> RefusalKind {
     let is_request = match kind {
         ResourceType::Topic | ResourceType::Group | ResourceType::Link => false,
@@ -99,7 +98,7 @@ fn refusal_kind(kind: ResourceType, error: &ConfigError) -> RefusalKind {
     }
 }
 
-/// What clients are told. Scripts look for some of Kafka's words, so those that name the kind of error are here, too.
+/// The error message for clients. It keeps Kafka's wording for the kind of error, because scripts match on it.
 fn message(kind: ResourceType, error: &ConfigError) -> String {
     match error {
         ConfigError::Unknown { name, nearest, .. } => {
@@ -143,7 +142,7 @@ impl ConfigRules for BrokerSchema<'_> {
             let marked = link::definition::check_marks(self.image, overrides, current);
             marked.map_err(|problem| Refusal::new(RefusalKind::Config, problem))?;
         }
-        self.check_except_left_overs(kind, resource, overrides, current)?;
+        self.check_ignoring_legacy(kind, resource, overrides, current)?;
         match kind {
             ResourceType::Topic => node::config::check_tiering(self.config.settings(), resource, overrides, current),
             _ => Ok(()),
@@ -160,7 +159,7 @@ impl ConfigSchema for BrokerSchema<'_> {
         let property = match kind {
             ResourceType::Topic => properties::topic_property(property),
             ResourceType::Broker => properties::broker_property(property),
-            // As in Kafka, whose controller does not know the types of these.
+            // As in Kafka, whose controller does not know the property types of these resources.
             ResourceType::Group | ResourceType::ClientMetrics | ResourceType::Link => None,
         };
         property.is_some_and(|property| property.kind == ConfigType::List)
@@ -181,7 +180,7 @@ impl ConfigSchema for BrokerSchema<'_> {
     fn effective_topic_configs(&self, overrides: &Overrides) -> Vec<CreatableTopicConfigs> {
         let entries = describe::describe_topic(self.config, overrides, TopicKind::User);
         let shown = entries.into_iter().map(|entry| {
-            // As it was given, not as it is understood.
+            // Return the value as it was given, without normalization.
             let value = overrides.get(&entry.name).cloned().or(entry.value);
             CreatableTopicConfigs::default()
                 .with_name(StrBytes::from_string(entry.name))

@@ -1,7 +1,7 @@
-//! Subscriptions to clients' metrics (KIP-714): the configuration of the resources of type client metrics.
+//! The configuration of client metrics subscriptions (KIP-714).
 //!
-//! Patterns of clients are regular expressions. Kafka's are Java's; these know no look-around and no back-references, so
-//! that a match takes time in proportion to the text: such a pattern is refused. As in Java, `\w` and its like are of ASCII.
+//! Client match patterns are regular expressions. Unlike Kafka, Weir rejects look-around and backreferences, so that
+//! matching takes linear time. As in Java, classes such as `\w` are ASCII-only.
 
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -10,24 +10,24 @@ use super::settings::{Origin, checked_property};
 use super::{ConfigError, InvalidValue, Value, properties};
 use node::metadata::image::Overrides;
 
-/// How often a client pushes, in milliseconds, where nothing is said.
+/// The default push interval.
 pub const DEFAULT_INTERVAL_MS: i32 = 300_000;
-/// The bounds of what can be said.
+/// The valid range of `interval.ms`.
 const INTERVALS_MS: std::ops::RangeInclusive<i64> = 100..=3_600_000;
-/// Prefixes in one subscription: a client is told them all whenever it asks.
+/// Maximum metric prefixes per subscription. Every subscription response to a client includes all of them.
 const MAX_METRICS: usize = 256;
-/// Bytes of a pattern's text.
+/// Maximum length of a pattern's source text.
 const MAX_PATTERN_LEN: usize = 1024;
-/// Bytes that a compiled pattern may take.
+/// Maximum size of a compiled pattern.
 const MAX_PATTERN_BYTES: usize = 64 << 10;
-/// Patterns of one subscription: there are six fields.
+/// Maximum patterns per subscription. There are only six client fields to match.
 const MAX_PATTERNS: usize = 16;
 
 const INTERVAL: &str = "interval.ms";
 const METRICS: &str = "metrics";
 const MATCH: &str = "match";
 
-/// What of a client a pattern is matched with, by Kafka's names.
+/// The client attribute that a pattern matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientField {
     /// `client_instance_id`.
@@ -58,19 +58,19 @@ impl ClientField {
     }
 }
 
-/// A subscription.
+/// A client metrics subscription.
 #[derive(Debug, Clone)]
 pub struct Subscription {
     /// How often clients push, in milliseconds.
     pub interval_ms: i32,
-    /// Prefixes of the names of the metrics; `*` alone stands for all.
+    /// Metric name prefixes. A single `*` selects all metrics.
     pub metrics: Vec<String>,
-    /// All of these match the clients that are meant, from beginning to end.
+    /// A client is selected if every pattern matches its whole field.
     pub patterns: Vec<(ClientField, Regex)>,
 }
 
 impl Subscription {
-    /// Reads what was set on a subscription.
+    /// Parses and validates a subscription's configuration.
     pub fn new(overrides: &Overrides) -> Result<Self, ConfigError> {
         let origin = Origin::Request("client metrics");
         let mut subscription = Subscription {
@@ -115,18 +115,18 @@ fn patterns(text: &str) -> Result<Vec<(ClientField, Regex)>, ConfigError> {
         invalid(MATCH, text, InvalidValue::Malformed { expected })
     };
     let mut patterns: Vec<(ClientField, Regex)> = Vec::new();
-    for (place, element) in elements(text).enumerate() {
+    for (index, element) in elements(text).enumerate() {
         let (name, pattern) = element.split_once('=').ok_or_else(malformed)?;
         let field = ClientField::from_name(name.trim()).ok_or_else(malformed)?;
         let pattern = pattern.trim();
-        if pattern.is_empty() || pattern.contains('=') || pattern.len() > MAX_PATTERN_LEN || place == MAX_PATTERNS {
+        if pattern.is_empty() || pattern.contains('=') || pattern.len() > MAX_PATTERN_LEN || index == MAX_PATTERNS {
             return Err(malformed());
         }
-        // Without Unicode some that Java knows are none, such as \p{L}.
+        // Retry with Unicode enabled, which some of Java's classes, such as \p{L}, require.
         let regex = compile(pattern, false)
             .or_else(|_| compile(pattern, true))
             .map_err(|_| malformed())?;
-        // The last one for a field counts.
+        // The last pattern for a field wins.
         patterns.retain(|(known, _)| *known != field);
         patterns.push((field, regex));
     }

@@ -1,7 +1,7 @@
-//! Whether this node is one of several, and which: `controller.quorum.voters`, or `controller.quorum.bootstrap.servers`.
+//! Cluster settings, derived from `controller.quorum.voters` or `controller.quorum.bootstrap.servers`.
 //!
-//! A single entry is usually this node itself, as in the file that comes with Kafka: then the broker is standalone, and has no peer port.
-//! It is part of a cluster if the node is controller-only, is the broker of another node, or sets `weir.peer.listen`.
+//! A single entry usually names this node, as in Kafka's sample configuration. The broker is then standalone and has no
+//! peer port, unless it is controller-only, is a broker whose entry names another node, or sets `weir.peer.listen`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -20,47 +20,47 @@ const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const PEER_LISTEN: &str = "weir.peer.listen";
 
-/// A node among several.
+/// The configuration of a node that is part of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// The nodes with which the cluster begins: the same list on every node, at every start.
+    /// The nodes that bootstrap the cluster. The list must be the same on every node and at every start.
     pub founders: Vec<Founder>,
-    /// Where this node listens for the others.
+    /// The listen address for peer connections.
     pub peer_listen: HostPort,
-    /// Whether the port of `peer_listen` is only a preference: a broker-only node has no controller listener that would name one.
+    /// Whether the port of `peer_listen` is only a preferred default, because a broker-only node has no controller
+    /// listener to set it.
     pub is_peer_port_default: bool,
-    /// Where the others reach this node if the list does not say, and `peer_listen` cannot.
+    /// The address advertised to peers if this node is not in the controller list and `peer_listen` is not usable.
     pub peer_advertised: Option<HostPort>,
-    /// `process.roles`. A broker whose id is in the list has both.
+    /// `process.roles`. A broker whose id is in the controller list has both roles.
     pub roles: Roles,
-    /// What the node tells the controller about its settings.
+    /// The quorum settings that the node reports to the controller.
     pub declaration: Declaration,
-    /// `weir.cluster.secret.file`: what all nodes of the cluster know, and nobody else.
+    /// `weir.cluster.secret.file`: the file with the nodes' shared secret.
     pub secret_file: Option<PathBuf>,
-    /// `None`: what the nodes send each other is not encrypted.
+    /// `None` if peer traffic is not encrypted.
     pub tls: Option<PeerTls>,
     /// `weir.peer.relay.enable`.
     pub relays: bool,
-    /// So often the lead of partitions goes back to their first replicas; `None` with `auto.leader.rebalance.enable=false`.
+    /// The interval of preferred leader elections; `None` if `auto.leader.rebalance.enable=false`.
     pub leads_return_each: Option<Duration>,
     /// `broker.session.timeout.ms`.
     pub session_timeout_ms: u64,
-    /// How fast files go between nodes.
     pub transfer_rates: TransferRates,
 }
 
 /// TLS between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerTls {
-    /// The listener whose settings it has.
+    /// The listener whose TLS settings are used.
     pub listener: String,
-    /// Those settings.
+    /// The listener's security properties.
     pub properties: Properties,
-    /// `weir.peer.plaintext.allowed`: nodes without TLS are spoken to as well.
+    /// `weir.peer.plaintext.allowed`: whether peers without TLS are allowed too.
     pub allows_plaintext: bool,
 }
 
-/// Bytes a second of files for replicas that lack them.
+/// Rate limits for copying segment files to replicas, in bytes per second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransferRates {
     /// `weir.install.bytes.per.second`.
@@ -71,17 +71,17 @@ pub struct TransferRates {
     pub throttled_follower: i64,
 }
 
-/// A node of the list.
+/// An entry of the controller list: a node that bootstraps the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Founder {
-    /// Its `node.id`, where the list has it.
+    /// The `node.id`, if the entry includes it.
     pub id: Option<i32>,
-    /// Where it listens for the others.
+    /// The node's peer address.
     pub address: HostPort,
 }
 
 impl ClusterConfig {
-    /// `None`: the node is alone.
+    /// Returns `None` for a standalone broker.
     pub(super) fn new(
         settings: &Settings,
         node_id: i32,
@@ -92,7 +92,7 @@ impl ClusterConfig {
             voters if voters.is_empty() => (BOOTSTRAP, settings.list(BOOTSTRAP)),
             voters => (VOTERS, voters),
         };
-        let roles = roles::of(settings);
+        let roles = roles::configured(settings);
         if entries.is_empty() && roles == Roles::Controller {
             let problem = format!("a controller-only node needs the list of controllers: set {VOTERS} or {BOOTSTRAP}");
             return Err(conflict(settings, roles::ROLES, problem));
@@ -128,7 +128,7 @@ impl ClusterConfig {
             Roles::Broker if own.is_some() => Roles::Combined,
             roles => roles,
         };
-        let mut beside = None;
+        let mut fallback = None;
         let peer_listen = match settings.text(PEER_LISTEN).filter(|text| !text.is_empty()) {
             Some(text) => text.parse().map_err(|problem| ConfigError::Invalid {
                 origin: settings.origin(PEER_LISTEN),
@@ -139,7 +139,7 @@ impl ClusterConfig {
             None => match peer_address(settings, own) {
                 Some(address) => address,
                 None if roles == Roles::Broker => {
-                    let listener = beside.insert(inter_broker(settings, clients));
+                    let listener = fallback.insert(inter_broker(settings, clients));
                     HostPort {
                         host: listener.listen.host.clone(),
                         port: founders[0].address.port,
@@ -159,8 +159,8 @@ impl ClusterConfig {
             port: peer_listen.port,
         };
         let advertised = settings.list("advertised.listeners");
-        let advertised = of_controllers(settings, advertised.iter().map(String::as_str));
-        let peer_advertised = match (beside, roles) {
+        let advertised = controller_address(settings, advertised.iter().map(String::as_str));
+        let peer_advertised = match (fallback, roles) {
             (Some(listener), _) => Some(on_host(&listener.advertised.host)),
             _ if !peer_listen.is_wildcard() => None,
             _ if advertised.as_ref().is_some_and(|it| !it.is_wildcard()) => advertised,
@@ -169,7 +169,7 @@ impl ClusterConfig {
             (None, Roles::Combined) => None,
         };
         Ok(Some(ClusterConfig {
-            is_peer_port_default: beside.is_some(),
+            is_peer_port_default: fallback.is_some(),
             peer_advertised,
             roles,
             declaration: roles::declaration(settings, roles, &founders),
@@ -192,8 +192,8 @@ impl ClusterConfig {
 }
 
 impl PeerTls {
-    /// The one port between nodes carries what Kafka sends over two listeners, the controllers' and the brokers'. It has TLS if one of
-    /// them has, and the settings of the first that has.
+    /// The peer port carries the traffic of both Kafka's controller listener and its inter-broker listener. It uses the
+    /// TLS settings of the first of them that has TLS.
     pub(super) fn new(settings: &Settings) -> Result<Option<Self>, ConfigError> {
         let map = protocol_map(settings)?;
         let of_controllers = settings.list("controller.listener.names").into_iter().next();
@@ -209,7 +209,7 @@ impl PeerTls {
     }
 }
 
-/// Whether a node with this list is part of a cluster.
+/// Whether a node with this controller list is part of a cluster.
 fn is_cluster(settings: &Settings, node_id: i32, entries: &[String]) -> bool {
     let Some(first) = entries.first() else { return false };
     if entries.iter().any(|other| other != first) || settings.text(PEER_LISTEN).is_some_and(|it| !it.is_empty()) {
@@ -220,14 +220,14 @@ fn is_cluster(settings: &Settings, node_id: i32, entries: &[String]) -> bool {
         // In Kafka, only controllers have a controller listener.
         None => peer_address(settings, None).is_some(),
     };
-    match roles::of(settings) {
+    match roles::configured(settings) {
         Roles::Controller => true,
         Roles::Broker => !is_this_node,
         Roles::Combined => false,
     }
 }
 
-/// The listener by which Kafka's brokers would reach this one.
+/// The listener that Kafka would use for inter-broker traffic.
 fn inter_broker<'a>(settings: &Settings, clients: &'a [Listener]) -> &'a Listener {
     let by_protocol = || settings.text("security.inter.broker.protocol");
     let name = settings.text("inter.broker.listener.name").or_else(by_protocol);
@@ -235,19 +235,20 @@ fn inter_broker<'a>(settings: &Settings, clients: &'a [Listener]) -> &'a Listene
     named.unwrap_or(&clients[0])
 }
 
-/// Where this node listens for the others if that is not set.
+/// The peer listen address if `weir.peer.listen` is not set.
 fn peer_address(settings: &Settings, own: Option<&Founder>) -> Option<HostPort> {
-    let in_force = of_controllers(settings, settings.list("listeners").iter().map(String::as_str));
-    // `--listen` says where clients come, and leaves the nodes what a file gives them.
-    let hidden = settings.hidden().iter().rev().filter(|it| it.name == "listeners");
-    let mut hidden = hidden.filter_map(|it| of_controllers(settings, it.value.split(',').map(str::trim)));
-    in_force
+    let effective = controller_address(settings, settings.list("listeners").iter().map(String::as_str));
+    // `--listen` replaces only the client listeners, so an overridden `listeners` value can still supply the controller
+    // listener.
+    let overridden = settings.hidden().iter().rev().filter(|it| it.name == "listeners");
+    let mut overridden = overridden.filter_map(|it| controller_address(settings, it.value.split(',').map(str::trim)));
+    effective
         .or_else(|| Some(own?.address.clone()))
-        .or_else(|| hidden.next())
+        .or_else(|| overridden.next())
 }
 
-/// The address of Kafka's listener for controllers: the one with a name of `controller.listener.names`.
-fn of_controllers<'a>(settings: &Settings, listeners: impl Iterator<Item = &'a str>) -> Option<HostPort> {
+/// The address of the first listener that is named in `controller.listener.names`.
+fn controller_address<'a>(settings: &Settings, listeners: impl Iterator<Item = &'a str>) -> Option<HostPort> {
     let names = settings.list("controller.listener.names");
     let mut addresses = listeners.filter_map(|listener| listener.split_once("://"));
     let (_, address) = addresses.find(|(name, _)| names.iter().any(|known| known.eq_ignore_ascii_case(name)))?;

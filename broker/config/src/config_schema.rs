@@ -1,4 +1,4 @@
-//! What decisions on requests ask about configuration properties.
+//! The property lookups that the controller needs to handle admin requests.
 
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use node::metadata::decide::ConfigRules;
@@ -9,9 +9,10 @@ pub trait ConfigSchema: ConfigRules {
     /// Whether the property is a list, so that values can be appended and subtracted.
     fn is_list(&self, kind: ResourceType, property: &str) -> bool;
 
-    /// The property's value where the resource has no override; the start of an append.
+    /// The property's value if the resource has no override. An APPEND operation starts from this value.
     fn default_value(&self, kind: ResourceType, property: &str) -> Option<String>;
 
-    /// All properties of a topic with these overrides, as CreateTopics answers them (version 5 and later), by name.
+    /// All properties of a topic with these overrides, sorted by name, for the CreateTopics response (version 5 and
+    /// later).
     fn effective_topic_configs(&self, overrides: &Overrides) -> Vec<CreatableTopicConfigs>;
 }

@@ -1,11 +1,10 @@
-//! The properties `group.consumer.*`, and what they ask of each other.
+//! Reads and cross-validates the `group.consumer.*` properties.
 
 use super::ConfigError;
 use super::error::conflict;
 use super::settings::Settings;
 use weir_coordinator::group::{Assignor, Bounded, ConsumerConfig, Family, Timing};
 
-/// What the broker of this id has for consumer groups.
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ConsumerConfig, ConfigError> {
     let timing = timing(settings, Family::Consumer, node_id)?;
     let policy = settings.text("group.consumer.migration.policy").unwrap_or_default();
@@ -22,7 +21,7 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ConsumerConfig, 
     })
 }
 
-/// The times that each family of groups has, at the broker of this id.
+/// Reads the session, heartbeat and assignment timing of a group type.
 pub(super) fn timing(settings: &Settings, family: Family, node_id: i32) -> Result<Timing, ConfigError> {
     let session_timeout = bounded(settings, family, "session.timeout.ms")?;
     let heartbeat_interval = bounded(settings, family, "heartbeat.interval.ms")?;

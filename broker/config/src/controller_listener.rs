@@ -1,7 +1,7 @@
 //! The controller listener: the peer port, as Kafka's admin clients see it (`--bootstrap-controller`).
 //!
-//! Nodes prove the cluster secret on that port; admin clients use the listener's security protocol. In Kafka's configurations that is
-//! often PLAINTEXT, even if the client listeners require a login.
+//! On that port, nodes authenticate with the cluster secret, and admin clients use the listener's security protocol. In
+//! Kafka configurations that protocol is often PLAINTEXT, even if the client listeners require authentication.
 //!
 //! Invariant: on a node that is also a broker, the port admits no anonymous client that its client listeners would not admit, unless
 //! [`ANONYMOUS`] is set.
@@ -28,7 +28,7 @@ pub(super) fn name(settings: &Settings) -> String {
     name.unwrap_or(DEFAULT_NAME).to_ascii_uppercase()
 }
 
-/// The listener, unless the peer port is for nodes only.
+/// Returns `None` if the peer port does not serve admin clients.
 pub(super) fn new(
     settings: &Settings,
     cluster: &ClusterConfig,
@@ -68,7 +68,7 @@ pub(super) fn new(
     // Earlier releases did not read these settings, so they must not prevent a start.
     let is_named = !settings.list("controller.listener.names").is_empty();
     let is_allowed =
-        settings.bool(ANONYMOUS) || (is_named && (authenticates(&listener) || is_as_open(clients, &listener)));
+        settings.bool(ANONYMOUS) || (is_named && (authenticates(&listener) || is_equally_exposed(clients, &listener)));
     Ok((checked.is_ok() && is_allowed).then_some(listener))
 }
 
@@ -78,7 +78,7 @@ fn authenticates(listener: &Listener) -> bool {
 }
 
 /// Whether no client listener authenticates, and one of them is reachable wherever the controller listener is.
-fn is_as_open(clients: &[Listener], controller: &Listener) -> bool {
+fn is_equally_exposed(clients: &[Listener], controller: &Listener) -> bool {
     let peer = &controller.listen;
     let covers =
         |client: &Listener| client.listen.is_wildcard() || client.listen.host == peer.host || peer.is_loopback();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_peer_port_is_no_way_around_the_client_listeners() {
+    fn controller_listener_does_not_bypass_client_authentication() {
         let both = "A://:9092,CONTROLLER://:9093";
         assert!(is_served(both, "A:PLAINTEXT,CONTROLLER:PLAINTEXT", &[]));
         assert!(is_served(both, "A:SASL_SSL,CONTROLLER:SASL_PLAINTEXT", &[]));

@@ -1,7 +1,7 @@
-//! What DescribeConfigs answers, as data: values, where they come from, what else was said about them.
+//! Builds the data for DescribeConfigs: values, their sources and their synonyms.
 //!
-//! Invariant: the names of a resource are those that Kafka reports, and Weir's own; an entry's source is the place that
-//! its value is from. Sensitive values never leave.
+//! Invariant: a resource lists the properties that Kafka reports, plus Weir's own. An entry's source is the source of
+//! its effective value. Sensitive values are never returned.
 
 use std::collections::BTreeSet;
 
@@ -13,35 +13,29 @@ use super::topic::{BrokerSynonym, Effective, TopicKind};
 use super::{Value, node_id};
 use node::metadata::image::Overrides;
 
-/// One place that says something about a value.
+/// A value of a property, or of one of its synonyms, from one source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The name under which it is said.
     pub name: String,
-    /// What is said, in that name's units; `None` where it is sensitive.
+    /// The value, in this synonym's unit; `None` if sensitive.
     pub value: Option<String>,
-    /// Where.
     pub source: ConfigSource,
 }
 
 /// One property of a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Its name.
     pub name: String,
-    /// Its value; `None` where it has none or is sensitive.
+    /// `None` if the property is unset or sensitive.
     pub value: Option<String>,
-    /// The type of its value.
     pub kind: ConfigType,
-    /// Where the value comes from.
     pub source: ConfigSource,
-    /// Whether it can only be changed by a restart; or, of a topic's properties, is Weir's own ([`is_own`]).
+    /// Whether a change needs a restart. Also set for Weir-specific topic properties ([`is_weir_specific`]).
     pub read_only: bool,
-    /// Whether its value is never shown.
+    /// Whether the value is hidden from clients.
     pub sensitive: bool,
-    /// All that is said about it, the strongest first.
+    /// The values from all sources, highest precedence first.
     pub synonyms: Vec<ConfigSynonym>,
-    /// What it is.
     pub documentation: String,
 }
 
@@ -53,7 +47,7 @@ impl ConfigSynonym {
 }
 
 impl ConfigEntry {
-    /// Whether it was set nowhere.
+    /// Whether the value is the built-in default.
     pub fn is_default(&self) -> bool {
         self.source == ConfigSource::Default
     }
@@ -72,9 +66,9 @@ impl ConfigEntry {
     }
 }
 
-/// Whether Kafka does not have this property of topics. It is described as read-only, though it can be set: MirrorMaker
-/// copies all others, and a Kafka that is given a name it does not know refuses every property of that topic.
-fn is_own(property: &Property) -> bool {
+/// Whether Kafka lacks this topic property. Such a property is reported as read-only although it can be set:
+/// MirrorMaker copies all writable properties, and Kafka rejects a topic's whole configuration if one name is unknown.
+fn is_weir_specific(property: &Property) -> bool {
     property.name == "write.caching" || property.name.starts_with("kv.") || property.name.starts_with("weir.schema.")
 }
 
@@ -90,7 +84,7 @@ pub fn describe_topic(broker: &BrokerConfig, overrides: &Overrides, kind: TopicK
         if !property.is_reported() && own.is_none() {
             return None;
         }
-        let mut synonyms = said_by_broker(broker.settings(), effective.synonyms(property.name), false);
+        let mut synonyms = broker_synonyms(broker.settings(), effective.synonyms(property.name), false);
         let value = match own {
             Some(value) => {
                 let value = Some(value.to_string());
@@ -101,13 +95,13 @@ pub fn describe_topic(broker: &BrokerConfig, overrides: &Overrides, kind: TopicK
             None => effective.inherited(property).to_text(),
         };
         let mut entry = ConfigEntry::new(property, property.name, value, synonyms);
-        entry.read_only |= is_own(property);
+        entry.read_only |= is_weir_specific(property);
         Some(entry)
     };
     properties::topic_properties().filter_map(entry).collect()
 }
 
-/// The value of a topic's property where nothing is set on the topic.
+/// The value of a topic property if the topic does not override it.
 pub fn default_of_topic(broker: &BrokerConfig, name: &str) -> Option<String> {
     let overrides = &Overrides::new();
     let effective = Effective {
@@ -119,7 +113,7 @@ pub fn default_of_topic(broker: &BrokerConfig, name: &str) -> Option<String> {
     effective.inherited(property).to_text()
 }
 
-/// A broker's properties: all that Kafka reports, and beside them what else was set, ordered by name.
+/// A broker's properties, ordered by name: all that Kafka reports, plus any others that are set.
 pub fn describe_broker(broker: &BrokerConfig) -> Vec<ConfigEntry> {
     let settings = broker.settings();
     let reported = properties::broker_properties().filter(|it| it.is_reported());
@@ -128,15 +122,15 @@ pub fn describe_broker(broker: &BrokerConfig) -> Vec<ConfigEntry> {
     names.iter().filter_map(|name| broker_entry(broker, name)).collect()
 }
 
-/// What requests have set on all brokers, ordered by name.
+/// The cluster-wide dynamic broker properties, ordered by name.
 pub fn describe_all_brokers(broker: &BrokerConfig) -> Vec<ConfigEntry> {
     let for_all = |mut entry: ConfigEntry| {
         entry
             .synonyms
             .retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
-        let said = entry.synonyms.iter().find(|synonym| synonym.name == entry.name)?;
-        entry.value = said.value.clone();
-        entry.source = said.source;
+        let synonym = entry.synonyms.iter().find(|synonym| synonym.name == entry.name)?;
+        entry.value = synonym.value.clone();
+        entry.source = synonym.source;
         Some(entry)
     };
     describe_broker(broker).into_iter().filter_map(for_all).collect()
@@ -146,15 +140,15 @@ pub fn describe_all_brokers(broker: &BrokerConfig) -> Vec<ConfigEntry> {
 pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<ConfigEntry> {
     let entry = |property: &'static Property| {
         let of_broker = broker_synonym(property);
-        // Kafka shows its internal settings only where they are set.
+        // Kafka reports its internal settings only if they are set.
         let is_set = |name| broker.settings().at(ConfigSource::StaticBroker, name).is_some();
         if of_broker.is_some_and(|it| !it.is_reported() && !is_set(it.name)) && !overrides.contains_key(property.name) {
             return None;
         }
         let of_broker = of_broker.map(|it| it.name);
-        let said = match of_broker {
-            Some(name) => said_by_broker(broker.settings(), &[BrokerSynonym { name, unit: 1 }], false),
-            // Kafka then names the property itself.
+        let list = match of_broker {
+            Some(name) => broker_synonyms(broker.settings(), &[BrokerSynonym { name, unit: 1 }], false),
+            // Without a broker synonym, Kafka lists the property itself.
             None => vec![ConfigSynonym {
                 name: property.name.to_owned(),
                 value: property.default_value().to_text(),
@@ -162,7 +156,7 @@ pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<Confi
             }],
         };
         let inherited = of_broker.map_or_else(|| property.default_value(), |name| broker.settings().value(name));
-        Some(simple_entry(property, overrides, ConfigSource::Group, inherited, said))
+        Some(simple_entry(property, overrides, ConfigSource::Group, inherited, list))
     };
     properties::group_properties().filter_map(entry).collect()
 }
@@ -198,7 +192,7 @@ fn simple_entry(
     ConfigEntry::new(property, property.name, own.unwrap_or(inherited).to_text(), synonyms)
 }
 
-/// Properties of brokers that no file sets, so that to Kafka they have no default.
+/// Broker properties that can only be set dynamically. Kafka reports no default for them.
 const DYNAMIC_ONLY: [&str; 3] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
@@ -210,33 +204,33 @@ fn broker_entry(broker: &BrokerConfig, name: &str) -> Option<ConfigEntry> {
     let (property, base) = match properties::find_broker_name(name) {
         Some(BrokerName::Property(property)) => (property, None),
         Some(BrokerName::OfListener(property)) => (property, Some(property.name)),
-        // Only who knows the name can say whether it is a secret.
+        // A plugin's property may be a secret, so its value is hidden.
         Some(BrokerName::OfPlugin(reason)) => return Some(foreign_entry(name, reason)),
         None => {
             settings.at(ConfigSource::StaticBroker, name)?;
             return Some(foreign_entry(name, properties::Reason::Unknown));
         }
     };
-    let one_setting = super::topic::SYNONYMS.iter().map(|(_, synonyms)| *synonyms);
-    let mut one_setting = one_setting.filter(|synonyms| synonyms.len() > 1);
-    let names: Vec<&str> = match one_setting.find(|synonyms| synonyms.iter().any(|synonym| synonym.name == name)) {
-        // Only of log.flush.interval.ms and the scheduler's interval is the coarser one not explained by the finer.
+    let groups = super::topic::SYNONYMS.iter().map(|(_, synonyms)| *synonyms);
+    let mut groups = groups.filter(|synonyms| synonyms.len() > 1);
+    let names: Vec<&str> = match groups.find(|synonyms| synonyms.iter().any(|synonym| synonym.name == name)) {
+        // An exception among the synonym groups: this property does not list `log.flush.interval.ms` as a synonym.
         Some(_) if name == "log.flush.scheduler.interval.ms" => vec![name],
         Some(synonyms) => synonyms.iter().map(|synonym| synonym.name).collect(),
         None => std::iter::once(name).chain(base).collect(),
     };
-    let mut synonyms = said(settings, &names, property.is_sensitive());
+    let mut synonyms = collect_synonyms(settings, &names, property.is_sensitive());
     if DYNAMIC_ONLY.contains(&name) {
         synonyms.retain(|synonym| synonym.source != ConfigSource::Default);
     }
-    // What is said under another name comes after what is said under this one.
+    // The list starts at the first value set under the property's own name.
     let first = synonyms.iter().position(|synonym| synonym.name == name);
     synonyms.drain(..first.unwrap_or(synonyms.len()));
     let value = match name {
         "node.id" | "broker.id" => {
-            said_of_id(broker, name, &mut synonyms);
+            adjust_node_id_synonyms(broker, name, &mut synonyms);
             match synonyms.first() {
-                Some(said) if name == "broker.id" => said.value.clone(),
+                Some(synonym) if name == "broker.id" => synonym.value.clone(),
                 _ => Some(broker.node_id.to_string()),
             }
         }
@@ -245,11 +239,11 @@ fn broker_entry(broker: &BrokerConfig, name: &str) -> Option<ConfigEntry> {
     Some(ConfigEntry::new(property, name, value, synonyms))
 }
 
-/// A node's id that is given is given under both names, and to Kafka `node.id` then has no default.
-fn said_of_id(broker: &BrokerConfig, name: &str, synonyms: &mut Vec<ConfigSynonym>) {
+/// A configured id is reported under both `node.id` and `broker.id`. Kafka then reports no default for `node.id`.
+fn adjust_node_id_synonyms(broker: &BrokerConfig, name: &str, synonyms: &mut Vec<ConfigSynonym>) {
     let source = ConfigSource::StaticBroker;
     let is_given = node_id::is_given(broker.settings());
-    synonyms.retain(|said| said.source != source && !(is_given && name == "node.id"));
+    synonyms.retain(|synonym| synonym.source != source && !(is_given && name == "node.id"));
     if is_given {
         synonyms.insert(0, ConfigSynonym::new(name, Some(broker.node_id.to_string()), source));
     }
@@ -268,25 +262,27 @@ fn foreign_entry(name: &str, reason: properties::Reason) -> ConfigEntry {
     }
 }
 
-/// What the broker's configuration says about a topic's property: nothing, where it is not said under the finest name, and
-/// from there on all, as in Kafka (`ConfigHelper.createTopicConfigEntry`).
-fn said_by_broker(settings: &Settings, synonyms: &[BrokerSynonym], sensitive: bool) -> Vec<ConfigSynonym> {
+/// The broker synonyms of a topic property. As in Kafka (`ConfigHelper.createTopicConfigEntry`), the list starts at the
+/// first value of the primary synonym, and is empty if there is none.
+fn broker_synonyms(settings: &Settings, synonyms: &[BrokerSynonym], sensitive: bool) -> Vec<ConfigSynonym> {
     let names: Vec<&str> = synonyms.iter().map(|synonym| synonym.name).collect();
-    let mut said = said(settings, &names, sensitive);
-    let first = said.iter().position(|said| Some(&said.name.as_str()) == names.first());
-    said.drain(..first.unwrap_or(said.len()));
-    said
+    let mut found = collect_synonyms(settings, &names, sensitive);
+    let first = found
+        .iter()
+        .position(|found| Some(&found.name.as_str()) == names.first());
+    found.drain(..first.unwrap_or(found.len()));
+    found
 }
 
-/// All that is said under some names, by source, the strongest first, and within a source in the order of the names.
-fn said(settings: &Settings, names: &[&str], sensitive: bool) -> Vec<ConfigSynonym> {
+/// All values of these properties, ordered by source precedence and then by the order of `names`.
+fn collect_synonyms(settings: &Settings, names: &[&str], sensitive: bool) -> Vec<ConfigSynonym> {
     let at = |source: ConfigSource| {
-        let said = move |name: &&str| {
+        let synonym = move |name: &&str| {
             let value = settings.at(source, name)?;
             let value = (!sensitive).then(|| value.to_string());
             Some(ConfigSynonym::new(name, value, source))
         };
-        names.iter().filter_map(said)
+        names.iter().filter_map(synonym)
     };
     ConfigSource::OF_BROKERS.into_iter().flat_map(at).collect()
 }

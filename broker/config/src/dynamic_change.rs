@@ -4,7 +4,7 @@ use super::ConfigError;
 use super::broker::BrokerConfig;
 use super::settings::Origin;
 
-/// Sizes of pools of threads that can be changed while the broker runs.
+/// Thread pool sizes that can be changed dynamically.
 const THREADS: [&str; 6] = [
     "background.threads",
     "log.cleaner.threads",
@@ -15,13 +15,13 @@ const THREADS: [&str; 6] = [
 ];
 
 impl BrokerConfig {
-    /// Whether a running broker that has the configuration `current` can be given this one.
+    /// Checks that a running broker may change from `current` to this configuration.
     pub fn check_change_from(&self, current: &Self) -> Result<(), ConfigError> {
         let conflict = |problem: String| {
             let origin = Origin::Request("broker");
             Err(ConfigError::Conflict { origin, problem })
         };
-        // Kafka's rule for the sizes of its pools, of those too that are not there.
+        // Kafka's rule for resizing thread pools. It also applies to pools that Weir does not have.
         for name in THREADS {
             let (old, new) = (current.settings().long(name), self.settings().long(name));
             if new < old / 2 || new > old.saturating_mul(2) {

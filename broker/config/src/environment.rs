@@ -1,28 +1,28 @@
 //! Environment variables as Apache Kafka's container image reads them: `KAFKA_NUM_PARTITIONS` is `num.partitions`.
 //!
-//! Invariant: what others put under `KAFKA_` is passed over: Kubernetes, where a service is called kafka, and the options of
-//! Kafka's own start scripts and of the images' entry points, which [`super::vendor`] reads.
+//! Invariant: unrelated `KAFKA_` variables are ignored. These come from Kubernetes (for a service named kafka), or
+//! configure Kafka's start scripts and the images' entry points, which [`super::vendor`] handles.
 
 use super::properties;
 use super::settings::{Assignment, Origin};
-use super::vendor::is_of_entry_point;
+use super::vendor::is_entry_point_variable;
 
 const PREFIX: &str = "KAFKA_";
-/// Bitnami's image has the properties below this.
+/// Bitnami's image prefixes properties with `KAFKA_CFG_`.
 const BITNAMI: &str = "CFG_";
-/// What Kafka's start scripts take for the JVM and its logging.
-const OF_SCRIPTS: [&str; 4] = ["JMX_", "LOG4J_", "TOOLS_LOG4J_", "VERSION"];
+/// Variables that Kafka's start scripts use for the JVM and its logging.
+const SCRIPT_PREFIXES: [&str; 4] = ["JMX_", "LOG4J_", "TOOLS_LOG4J_", "VERSION"];
 
-/// The properties that variables set.
+/// Converts `KAFKA_*` variables to property assignments.
 pub fn assignments(variables: impl IntoIterator<Item = (String, String)>) -> Vec<Assignment> {
     let mut variables: Vec<_> = variables
         .into_iter()
         .filter_map(|(variable, value)| assignment(variable, value))
         .collect();
-    // Of two variables for one property, Kafka's own holds.
+    // `KAFKA_X` takes precedence over Bitnami's `KAFKA_CFG_X`.
     variables.sort_by_key(|(is_bitnami, assignment)| (!is_bitnami, assignment.origin.clone()));
     let mut assignments: Vec<Assignment> = variables.into_iter().map(|(_, assignment)| assignment).collect();
-    assignments.extend(listeners(&assignments));
+    assignments.extend(derive_listeners(&assignments));
     assignments
 }
 
@@ -37,10 +37,10 @@ pub fn variable(property: &str) -> String {
     format!("{PREFIX}{}", property.chars().map(part).collect::<String>())
 }
 
-/// An assignment, and whether its name is as Bitnami's image has it.
+/// Converts one variable. The flag says whether it uses Bitnami's prefix.
 fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
     let rest = variable.strip_prefix(PREFIX)?;
-    if is_of_scripts(rest) || is_of_entry_point(&variable) || is_of_kubernetes(rest, &value) {
+    if is_script_variable(rest) || is_entry_point_variable(&variable) || is_kubernetes_variable(rest, &value) {
         return None;
     }
     let (is_bitnami, rest) = match rest.strip_prefix(BITNAMI) {
@@ -54,7 +54,7 @@ fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
         .replace("..", "_");
     let name = if is_bitnami { with_sasl_listener(name) } else { name };
     let value = unescape(&name, &value);
-    // A compose file passes an empty value where its own variable is not set.
+    // Docker Compose passes an empty value if an interpolated variable is unset.
     let is_unset = |property: &properties::Property| value.trim().is_empty() && property.parse("").is_err();
     if name.is_empty() || properties::broker_property(&name).is_some_and(is_unset) {
         return None;
@@ -63,7 +63,8 @@ fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
     Some((is_bitnami, Assignment { name, value, origin }))
 }
 
-/// Bitnami's image has no way to write `_`, and restores it in the names of the listeners `SASL_SSL` and `SASL_PLAINTEXT`.
+/// Bitnami's variable names cannot express `_`, so its image restores it in the listener names `SASL_SSL` and
+/// `SASL_PLAINTEXT`.
 fn with_sasl_listener(name: String) -> String {
     let restored = name
         .replacen("listener.name.sasl.ssl.", "listener.name.sasl_ssl.", 1)
@@ -74,15 +75,16 @@ fn with_sasl_listener(name: String) -> String {
     }
 }
 
-/// Whether a `_` was restored in the name of a listener. Release 7690576f ignored such variables, so they are vendor settings.
+/// Whether a `_` was restored in a listener name. Release 7690576f ignored such variables, so they count as vendor
+/// settings.
 pub fn is_respelled(assignment: &Assignment) -> bool {
     matches!(&assignment.origin, Origin::Environment(name) if name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL_")
         && !name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL__")
         && assignment.name.starts_with("listener.name.sasl_"))
 }
 
-/// The images write each value into a properties file, so compose files use its escapes. Those are resolved that can mean nothing
-/// else: a continued line, `\n` in PEM, and `\ ` in JAAS, which is a continued line that YAML has folded.
+/// Kafka's images write each value into a properties file, so Compose files use that format's escapes. Only unambiguous
+/// escapes are resolved: line continuations, `\n` in PEM, and `\ ` in JAAS (a continuation folded by YAML).
 fn unescape(name: &str, value: &str) -> String {
     const PEM: [&str; 3] = [
         "ssl.keystore.certificate.chain",
@@ -109,13 +111,13 @@ fn unescape(name: &str, value: &str) -> String {
     text
 }
 
-fn is_of_scripts(rest: &str) -> bool {
-    rest.ends_with("OPTS") || OF_SCRIPTS.iter().any(|start| rest.starts_with(start))
+fn is_script_variable(rest: &str) -> bool {
+    rest.ends_with("OPTS") || SCRIPT_PREFIXES.iter().any(|start| rest.starts_with(start))
 }
 
-/// `KAFKA_SERVICE_HOST`, `KAFKA_PORT=tcp://…`, `KAFKA_PORT_9092_TCP_ADDR` and the like; of a service `kafka-x` they
-/// begin with `KAFKA_X_`.
-fn is_of_kubernetes(rest: &str, value: &str) -> bool {
+/// Matches `KAFKA_SERVICE_HOST`, `KAFKA_PORT=tcp://…`, `KAFKA_PORT_9092_TCP_ADDR` and so on. For a service named
+/// `kafka-x` they start with `KAFKA_X_`.
+fn is_kubernetes_variable(rest: &str, value: &str) -> bool {
     const PROTOCOLS: [&str; 3] = ["TCP", "UDP", "SCTP"];
     let is_port = |after: &str| {
         let mut parts = after.split('_');
@@ -133,8 +135,8 @@ fn is_of_kubernetes(rest: &str, value: &str) -> bool {
         || is_link()
 }
 
-/// Where only the advertised listeners are set, the broker listens on their ports, on every address.
-fn listeners(assignments: &[Assignment]) -> Option<Assignment> {
+/// If only `advertised.listeners` is set, derives `listeners` with the same ports on all interfaces.
+fn derive_listeners(assignments: &[Assignment]) -> Option<Assignment> {
     let find = |name: &str| assignments.iter().rfind(|assignment| assignment.name == name);
     let advertised = find("advertised.listeners").filter(|_| find("listeners").is_none())?;
     let everywhere = |listener: &str| {
@@ -147,7 +149,7 @@ fn listeners(assignments: &[Assignment]) -> Option<Assignment> {
         };
         Some(format!("{}://:{port}", Some(name.trim()).filter(|name| is_name(name))?))
     };
-    // What is no list of listeners is told as what it is, the advertised ones.
+    // Derive nothing from a malformed value, so that the error names `advertised.listeners`.
     let value = advertised
         .value
         .split(',')

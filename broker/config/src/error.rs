@@ -1,4 +1,4 @@
-//! Constructors for the errors that validation of several settings has in common.
+//! Shared constructors for validation errors.
 
 use super::properties::{self, Property};
 use super::settings::{Origin, Settings};

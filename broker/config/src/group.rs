@@ -1,7 +1,7 @@
-//! What Kafka's group coordinator checks of a group's configuration beyond each property's own check.
+//! Validates a group's configuration as Kafka's group coordinator does.
 //!
-//! The broker bounds them: `consumer.session.timeout.ms` by `group.consumer.min.session.timeout.ms` and `.max.`, and so on
-//! for every property and family that has such bounds (Kafka: `GroupConfig.validate`).
+//! Broker settings bound the values: for example, `group.consumer.min.session.timeout.ms` and its `.max.` counterpart
+//! bound `consumer.session.timeout.ms` (Kafka: `GroupConfig.validate`).
 
 use super::error::unknown;
 use super::properties::{self, Property};
@@ -9,10 +9,10 @@ use super::settings::{Origin, Settings, checked_property};
 use super::{ConfigError, Value};
 use node::metadata::image::Overrides;
 
-/// The protocols that groups speak, the first words of their properties.
-const FAMILIES: [&str; 3] = ["consumer", "share", "streams"];
+/// The group types, which are also the prefixes of their properties.
+const GROUP_TYPES: [&str; 3] = ["consumer", "share", "streams"];
 
-/// Checks all that a group would have.
+/// Validates a group's complete set of overrides.
 pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigError> {
     let origin = Origin::Request("group");
     for (name, text) in overrides {
@@ -25,7 +25,7 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
             check_bounds(broker, name, value, &origin)?;
         }
     }
-    FAMILIES
+    GROUP_TYPES
         .iter()
         .try_for_each(|family| check_session(broker, family, overrides, &origin))
 }
@@ -41,16 +41,16 @@ fn check_bounds(broker: &Settings, name: &str, value: i64, origin: &Origin) -> R
         let bound = properties::broker_property(&format!("group.{family}.{which}.{rest}"))?;
         Some((bound.name, number(broker.value(bound.name))?))
     };
-    if let Some((bound, least)) = bound("min").filter(|(_, least)| value < *least) {
-        return conflict(format!("{name} must be at least {least} ({bound})"));
+    if let Some((bound, min)) = bound("min").filter(|(_, min)| value < *min) {
+        return conflict(format!("{name} must be at least {min} ({bound})"));
     }
-    if let Some((bound, most)) = bound("max").filter(|(_, most)| value > *most) {
-        return conflict(format!("{name} must be at most {most} ({bound})"));
+    if let Some((bound, max)) = bound("max").filter(|(_, max)| value > *max) {
+        return conflict(format!("{name} must be at most {max} ({bound})"));
     }
     Ok(())
 }
 
-/// A session is longer than the interval of its heartbeats.
+/// The session timeout must exceed the heartbeat interval.
 fn check_session(broker: &Settings, family: &str, overrides: &Overrides, origin: &Origin) -> Result<(), ConfigError> {
     let [session, heartbeat] = ["session.timeout.ms", "heartbeat.interval.ms"].map(|rest| format!("{family}.{rest}"));
     let in_force = |name: &str| {

@@ -1,10 +1,9 @@
 //! The syntax of a `.properties` file, as `java.util.Properties.load` reads it.
 //!
-//! Invariant: any bytes give entries or an error, never a panic. A key that stands twice gives two entries; the later
-//! one is meant.
+//! Invariant: no input causes a panic. A duplicate key yields two entries, and the later entry wins.
 //!
-//! One deviation: UTF-8 and UTF-16 are read as what they are, a byte-order mark is no part of the text; only a line
-//! with other bytes is ISO 8859-1, as Java reads all.
+//! Deviation from Java, which always reads ISO 8859-1: UTF-8 and UTF-16 are detected and a byte-order mark is stripped.
+//! Only lines with invalid UTF-8 are read as ISO 8859-1.
 
 use thiserror::Error;
 
@@ -13,38 +12,37 @@ use model::text_encoding::{Beginning, Encoding, Utf16Decoder};
 /// One `key=value`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The line on which it begins, from 1.
+    /// The one-based line on which the entry starts.
     pub line: usize,
-    /// The key.
     pub key: String,
-    /// The value, white space at its end included.
+    /// The value, including trailing whitespace.
     pub value: String,
 }
 
-/// What is no properties file.
+/// A syntax error in a properties file.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{problem}")]
 pub struct BadSyntax {
-    /// The line on which the entry begins, from 1.
+    /// The one-based line on which the entry starts.
     pub line: usize,
-    /// What is wrong, and what to do.
+    /// The error message, with advice.
     pub problem: &'static str,
 }
 
 const BAD_ESCAPE: &str = "\\u must be followed by four hexadecimal digits; write \\\\u for a literal backslash";
-const NO_TEXT: &str = "not a text file: expected a properties file in UTF-8";
+const BINARY: &str = "not a text file: expected a properties file in UTF-8";
 
-/// Reads all entries of a file, in their order, or tells the first that is none.
+/// Parses all entries in order, or returns the first syntax error.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, BadSyntax> {
     entries(bytes).into_iter().collect()
 }
 
-/// Reads all entries of a file, in their order, those that are none among them.
+/// Parses all entries in order, continuing after syntax errors.
 pub fn entries(bytes: &[u8]) -> Vec<Result<Entry, BadSyntax>> {
     let text = decode(bytes);
     if let Some(at) = text.find('\0') {
         let line = text[..at].matches('\n').count() + 1;
-        return vec![Err(BadSyntax { line, problem: NO_TEXT })];
+        return vec![Err(BadSyntax { line, problem: BINARY })];
     }
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = text.split('\n').enumerate();
@@ -72,7 +70,7 @@ fn decode(bytes: &[u8]) -> String {
         let mut decoder = Utf16Decoder::new(encoding);
         return decoder.decode(bytes) + decoder.finish();
     }
-    // Line by line, so that a byte of another encoding in a comment changes no value.
+    // Decode each line separately, so that invalid UTF-8 in a comment does not affect any value.
     let line = |line: &[u8]| match std::str::from_utf8(line) {
         Ok(text) => text.to_owned(),
         Err(_) => line.iter().map(|byte| char::from(*byte)).collect(),
@@ -85,13 +83,13 @@ fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }
 
-/// A backslash that is not itself escaped.
+/// Whether the line ends with an unescaped backslash.
 fn ends_with_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
 fn parse_entry(line: usize, logical: &str) -> Result<Entry, BadSyntax> {
-    let key_end = unescaped_end(logical);
+    let key_end = find_key_end(logical);
     let (key, rest) = logical.split_at(key_end);
     let rest = rest.trim_start_matches(is_space);
     let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest);
@@ -109,8 +107,8 @@ fn parse_entry(line: usize, logical: &str) -> Result<Entry, BadSyntax> {
     })
 }
 
-/// Where the key ends: at the first `=`, `:` or white space that has no backslash before it.
-fn unescaped_end(logical: &str) -> usize {
+/// The position of the first unescaped `=`, `:` or whitespace.
+fn find_key_end(logical: &str) -> usize {
     let mut escaped = false;
     for (at, c) in logical.char_indices() {
         if !escaped && (is_space(c) || c == '=' || c == ':') {
@@ -122,7 +120,7 @@ fn unescaped_end(logical: &str) -> usize {
 }
 
 fn unescape(text: &str) -> Option<String> {
-    // UTF-16, for an escape is one unit of it and a pair of escapes may be one character.
+    // Collect UTF-16 code units, because two `\u` escapes may form a surrogate pair.
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {

@@ -20,13 +20,14 @@ pub enum KeySource {
 }
 
 impl KeySource {
-    /// `None`: nothing is encrypted. A value that is empty, as of a variable that nobody has set, is refused and does not mean that.
-    pub(super) fn of(settings: &Settings) -> Result<Option<Self>, ConfigError> {
-        Self::named(settings, FILE, COMMAND)
+    /// Returns `None` if encryption is not configured. An empty value, as from an unset variable, is an error and does
+    /// not disable encryption.
+    pub(super) fn for_data_dir(settings: &Settings) -> Result<Option<Self>, ConfigError> {
+        Self::from_settings(settings, FILE, COMMAND)
     }
 
-    /// The same for another pair of settings.
-    pub(super) fn named(settings: &Settings, file: &str, command: &str) -> Result<Option<Self>, ConfigError> {
+    /// Reads a key source from the mutually exclusive settings named `file` and `command`.
+    pub(super) fn from_settings(settings: &Settings, file: &str, command: &str) -> Result<Option<Self>, ConfigError> {
         let refused = |name: &str, problem: String| Err(conflict(settings, name, problem));
         let empty = |name: &str| refused(name, format!("{name} is empty: set a value or remove it"));
         match (settings.value(file).to_text(), settings.value(command).to_text()) {
@@ -40,7 +41,7 @@ impl KeySource {
     }
 }
 
-/// A command may have a secret in it.
+/// Omits the command's text, which may contain a secret.
 impl fmt::Display for KeySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

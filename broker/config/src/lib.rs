@@ -1,10 +1,10 @@
-//! What a broker is told at its start, by files, variables and flags, and the typed configuration that comes of it.
+//! Builds a broker's typed configuration from files, environment variables and flags.
 //!
-//! Except for [`encryption`] and [`password`], which read secrets, everything here is pure:
-//! files, the host's name and the command line are read elsewhere (`weir-cli`) and come in
-//! as arguments. The way of a value: [`java_properties`] or the command line → [`Assignment`]s → [`Settings`] (checked,
-//! the strongest layer wins, each with its source) → [`BrokerConfig`] → with a topic's overrides, [`TopicConfig`].
-//! [`describe`] tells clients what holds and why. The table of properties is the node's ([`properties`]).
+//! This crate does no I/O, except that [`encryption`] and [`password`] read secrets. `weir-cli` passes in the files,
+//! host name and command line. A value flows from [`java_properties`] or the command line → [`Assignment`]s →
+//! [`Settings`] (validated, resolved by precedence, with its source) → [`BrokerConfig`] → with a topic's overrides,
+//! [`TopicConfig`]. [`describe`] reports effective values and their sources to clients. The property table is in the
+//! node crate ([`properties`]).
 
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,7 @@
-//! Addresses: which ones to listen on, and what to tell the clients of each.
+//! Listeners, with their bind addresses and advertised addresses.
 //!
-//! Invariants: a broker has at least one listener for clients, a controller-only node has none; each listener has a protocol; names are in
-//! upper case and differ.
+//! Invariants: a broker has at least one client listener, and a controller-only node has none. Each listener has a
+//! security protocol and a unique upper-case name.
 
 use std::collections::BTreeMap;
 
@@ -14,42 +14,40 @@ use super::settings::{Origin, Settings};
 use super::stale_advertised::KAFKA_PORT;
 use super::{ConfigError, HostPort, InvalidValue, hint, roles, secured};
 
-/// What every file that comes with a Kafka sets, of one release or another.
-const OF_KAFKAS_FILES: [&str; 3] = ["broker.id", "process.roles", "zookeeper.connect"];
+/// The sample configuration of every Kafka release sets at least one of these properties.
+const KAFKA_SAMPLE_PROPERTIES: [&str; 3] = ["broker.id", "process.roles", "zookeeper.connect"];
 
 /// A listener for clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
-    /// Its name, in upper case.
+    /// The listener's name, in upper case.
     pub name: String,
-    /// What to listen on; without a host, every address of this machine.
+    /// The bind address. An empty host means all interfaces.
     pub listen: HostPort,
-    /// What to tell its clients; port 0 stands for the port that is really listened on.
+    /// The address advertised to clients. Port 0 means the port that was actually bound.
     pub advertised: HostPort,
-    /// What it speaks before Kafka's requests.
     pub protocol: Protocol,
-    /// Its settings of TLS and SASL.
+    /// The listener's TLS and SASL settings.
     pub security: Properties,
 }
 
-/// The addresses of a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listeners {
-    /// The listeners for clients, as they were set. Empty only on a controller-only node.
+    /// The client listeners, in configured order. Empty only on a controller-only node.
     pub clients: Vec<Listener>,
     /// The peer port, if it also serves Kafka's admin clients.
     pub controller: Option<Listener>,
-    /// Sentences for the log about what was set and has no effect.
+    /// Warnings about listener settings that have no effect.
     pub warnings: Vec<String>,
 }
 
 impl Listeners {
-    /// Reads `listeners`, `advertised.listeners` and what belongs to them. `host_name` is told to clients where the
-    /// broker listens on every address and nothing else is said.
+    /// Reads `listeners`, `advertised.listeners` and related settings. `host_name` is advertised for wildcard listeners
+    /// without an advertised address.
     pub fn new(settings: &Settings, host_name: &str) -> Result<Self, ConfigError> {
-        let clients = of_clients(settings, "listeners")?;
-        if roles::of(settings) == Roles::Controller {
-            return Self::of_controller(settings, &clients);
+        let clients = client_entries(settings, "listeners")?;
+        if roles::configured(settings) == Roles::Controller {
+            return Self::for_controller_only(settings, &clients);
         }
         if clients.is_empty() {
             let problem = "listeners has no client listener: add PLAINTEXT://HOST:PORT";
@@ -57,14 +55,14 @@ impl Listeners {
         }
         let protocols = protocols(settings, &clients)?;
         check_ports(settings, &clients)?;
-        let advertised = Advertised::new(settings, &clients, of_clients(settings, "advertised.listeners")?)?;
+        let advertised = Advertised::new(settings, &clients, client_entries(settings, "advertised.listeners")?)?;
         let mut warnings = advertised.warnings.clone();
-        warnings.extend(doubt_inter_broker(settings, &clients));
-        warnings.extend(doubt_default(settings, &clients));
+        warnings.extend(inter_broker_warning(settings, &clients));
+        warnings.extend(default_listener_warning(settings, &clients));
         let listener = |((name, listen), protocol): ((String, HostPort), Protocol)| Listener {
             protocol,
             security: secured::of_listener(settings, &name, protocol),
-            advertised: advertised.of(&name, &listen, host_name),
+            advertised: advertised.address_for(&name, &listen, host_name),
             name,
             listen,
         };
@@ -78,8 +76,8 @@ impl Listeners {
         })
     }
 
-    /// A controller-only node ignores the default client listener, and refuses any other, as in Kafka.
-    fn of_controller(settings: &Settings, clients: &[(String, HostPort)]) -> Result<Self, ConfigError> {
+    /// A controller-only node ignores the default client listener and, as in Kafka, rejects any other.
+    fn for_controller_only(settings: &Settings, clients: &[(String, HostPort)]) -> Result<Self, ConfigError> {
         let is_set = !matches!(settings.origin("listeners"), Origin::Default | Origin::Preset(_));
         if let Some((name, _)) = clients.first().filter(|_| is_set) {
             let problem = format!(
@@ -99,7 +97,7 @@ impl Listeners {
         self.clients.iter().chain(&self.controller)
     }
 
-    /// The first of them: what tools are told that want one address.
+    /// The first listener, for tools that need a single address.
     pub fn first(&self) -> &Listener {
         self.all()
             .next()
@@ -107,26 +105,26 @@ impl Listeners {
     }
 }
 
-/// Names and addresses in a property, without those of the metadata quorum.
-fn of_clients(settings: &Settings, property: &str) -> Result<Vec<(String, HostPort)>, ConfigError> {
+/// Parses a listener property, omitting the controller listeners.
+fn client_entries(settings: &Settings, property: &str) -> Result<Vec<(String, HostPort)>, ConfigError> {
     let quorum = settings.list("controller.listener.names");
     let mut all = parse_all(settings, property)?;
     all.retain(|(listener, _)| !quorum.iter().any(|name| name.eq_ignore_ascii_case(listener)));
     Ok(all)
 }
 
-/// The protocol of each listener: that of the map, or the one that it is named after.
+/// Each listener's security protocol, from `listener.security.protocol.map` or else from the listener's name.
 fn protocols(settings: &Settings, clients: &[(String, HostPort)]) -> Result<Vec<Protocol>, ConfigError> {
     let map = protocol_map(settings)?;
     let of = |(name, _): &(String, HostPort)| match Protocol::named(map.get(name).unwrap_or(name)) {
         Some(protocol) => Ok(protocol),
-        None => Err(conflict(settings, "listeners", without_protocol(settings, name))),
+        None => Err(conflict(settings, "listeners", protocol_error(settings, name))),
     };
     clients.iter().map(of).collect()
 }
 
-/// What to do about a listener whose protocol nobody names. That of the metadata quorum is not for clients.
-fn without_protocol(settings: &Settings, name: &str) -> String {
+/// The error for a listener without a security protocol. The advice differs if it looks like the controller listener.
+fn protocol_error(settings: &Settings, name: &str) -> String {
     let has_controller = settings.list("process.roles").iter().any(|role| role == "controller");
     let advice = match has_controller && name == "CONTROLLER" {
         true => format!("set controller.listener.names={name}, since it is not a client listener"),
@@ -135,7 +133,7 @@ fn without_protocol(settings: &Settings, name: &str) -> String {
     format!("the listener {name} has no security protocol: {advice}")
 }
 
-/// Two listeners cannot share a port, unless their addresses differ for certain.
+/// Two listeners may share a port only if they bind different, specific hosts.
 fn check_ports(settings: &Settings, clients: &[(String, HostPort)]) -> Result<(), ConfigError> {
     let is_taken = |a: &HostPort, b: &HostPort| {
         a.port == b.port && a.port != 0 && (a.host == b.host || a.is_wildcard() || b.is_wildcard())
@@ -152,17 +150,17 @@ fn check_ports(settings: &Settings, clients: &[(String, HostPort)]) -> Result<()
     Ok(())
 }
 
-/// Without `listeners` only this machine reaches the broker, where Kafka listens on every address. That is told to whoever tells
-/// clients of another address, or brings a file of Kafka's.
-fn doubt_default(settings: &Settings, clients: &[(String, HostPort)]) -> Option<String> {
+/// Without `listeners`, Weir binds only loopback, whereas Kafka binds all interfaces. Warns about this if a remote
+/// address is advertised or the file comes from Kafka.
+fn default_listener_warning(settings: &Settings, clients: &[(String, HostPort)]) -> Option<String> {
     if settings.origin("listeners") != Origin::Default {
         return None;
     }
     let listen = &clients[0].1;
-    if let Some(before) = old_addresses(settings) {
+    if let Some(before) = legacy_address_warning(settings) {
         return Some(before);
     }
-    let advertised = of_clients(settings, "advertised.listeners").ok()?;
+    let advertised = client_entries(settings, "advertised.listeners").ok()?;
     if let Some((_, address)) = advertised.iter().find(|(_, address)| !address.is_loopback()) {
         return Some(format!(
             "{}: {address} is advertised, but the broker listens only on {listen}, which other hosts cannot reach: set \
@@ -171,7 +169,7 @@ fn doubt_default(settings: &Settings, clients: &[(String, HostPort)]) -> Option<
             listen.port
         ));
     }
-    let origins = OF_KAFKAS_FILES.map(|name| settings.origin(name));
+    let origins = KAFKA_SAMPLE_PROPERTIES.map(|name| settings.origin(name));
     let file = origins.iter().find_map(|origin| match origin {
         Origin::File { name, .. } => Some(name),
         _ => None,
@@ -183,8 +181,8 @@ fn doubt_default(settings: &Settings, clients: &[(String, HostPort)]) -> Option<
     ))
 }
 
-/// What Kafkas before 3 had in the place of `listeners`, as that is written now.
-fn old_addresses(settings: &Settings) -> Option<String> {
+/// A warning that translates the address settings from before Kafka 3 to `listeners`.
+fn legacy_address_warning(settings: &Settings) -> Option<String> {
     let text = |name| settings.text(name);
     let (host, port) = (text("host.name"), text("port"));
     let (advertised_host, advertised_port) = (text("advertised.host.name"), text("advertised.port"));
@@ -204,11 +202,11 @@ fn old_addresses(settings: &Settings) -> Option<String> {
     ))
 }
 
-/// Kafka's brokers talk to each other by one of the listeners, and Kafka refuses another name. Nobody here talks to a
-/// broker yet, so nothing is lost by a wrong one.
-fn doubt_inter_broker(settings: &Settings, clients: &[(String, HostPort)]) -> Option<String> {
+/// Kafka rejects an `inter.broker.listener.name` that is not a listener. Weir only warns, because its nodes communicate
+/// over the peer port.
+fn inter_broker_warning(settings: &Settings, clients: &[(String, HostPort)]) -> Option<String> {
     const NAME: &str = "inter.broker.listener.name";
-    // It names one of a file that `--listen` hides.
+    // The name may refer to a listener in a file that `--listen` overrides.
     if settings.origin("listeners").layer() > settings.origin(NAME).layer() {
         return None;
     }
@@ -224,7 +222,7 @@ fn doubt_inter_broker(settings: &Settings, clients: &[(String, HostPort)]) -> Op
     })
 }
 
-/// The protocol of each listener's name, both in upper case.
+/// Parses `listener.security.protocol.map`, converting names and protocols to upper case.
 pub(super) fn protocol_map(settings: &Settings) -> Result<BTreeMap<String, String>, ConfigError> {
     const NAME: &str = "listener.security.protocol.map";
     let text = settings.text(NAME).unwrap_or_default();

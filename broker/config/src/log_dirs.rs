@@ -1,4 +1,4 @@
-//! `log.dirs`, and which of them are cordoned.
+//! Reads and validates `log.dirs` and `cordoned.log.dirs`.
 
 use std::path::PathBuf;
 
@@ -9,11 +9,11 @@ use super::error::conflict;
 use super::settings::Settings;
 use super::{BrokerConfig, ConfigError, ConfigSource, Value};
 
-/// The most directories of a node: each has some threads.
+/// Bounded because each log directory has its own threads.
 const MAX_DIRS: usize = 256;
 
-/// The first directory, and the others.
-pub(super) fn of(settings: &Settings) -> Result<(PathBuf, Vec<PathBuf>), ConfigError> {
+/// Returns the first log directory and the remaining directories.
+pub(super) fn read(settings: &Settings) -> Result<(PathBuf, Vec<PathBuf>), ConfigError> {
     let name = match settings.list("log.dirs").is_empty() {
         true => "log.dir",
         false => "log.dirs",
@@ -23,28 +23,28 @@ pub(super) fn of(settings: &Settings) -> Result<(PathBuf, Vec<PathBuf>), ConfigE
         let problem = format!("{name} has {} directories: give 1 to {MAX_DIRS}", dirs.len());
         return Err(conflict(settings, name, problem));
     }
-    if let Some(problem) = overlap(&dirs) {
+    if let Some(problem) = find_overlap(&dirs) {
         return Err(conflict(settings, name, format!("{name} {problem}")));
     }
-    // What a request sets is checked by the broker that it is for.
+    // Check only the static value. A dynamic value is validated by the broker that it applies to.
     if let Some(problem) = unknown_cordon(&dirs, &cordoned_at_start(settings)) {
         return Err(conflict(settings, CORDONED, problem));
     }
     Ok((dirs.remove(0), dirs))
 }
 
-fn overlap(dirs: &[PathBuf]) -> Option<String> {
+fn find_overlap(dirs: &[PathBuf]) -> Option<String> {
     let dirs: Vec<_> = dirs.iter().filter(|_| dirs.len() > 1).map(|dir| whole(dir)).collect();
-    for (place, dir) in dirs.iter().enumerate() {
+    for (index, dir) in dirs.iter().enumerate() {
         if dir.to_str().is_none_or(|text| text.contains(char::is_control)) {
             return Some(format!("has {dir:?}: paths must be UTF-8 without control characters"));
         }
-        let is_around = |(other, around): &(usize, &PathBuf)| *other != place && dir.starts_with(around);
-        match dirs.iter().enumerate().find(is_around) {
+        let is_parent = |(other, parent): &(usize, &PathBuf)| *other != index && dir.starts_with(parent);
+        match dirs.iter().enumerate().find(is_parent) {
             Some((_, same)) if same == dir => return Some(format!("names {} twice", dir.display())),
-            Some((_, around)) => {
-                let (dir, around) = (dir.display(), around.display());
-                return Some(format!("has {dir} inside {around}: directories must not be nested"));
+            Some((_, parent)) => {
+                let (dir, parent) = (dir.display(), parent.display());
+                return Some(format!("has {dir} inside {parent}: directories must not be nested"));
             }
             None => {}
         }
@@ -52,7 +52,7 @@ fn overlap(dirs: &[PathBuf]) -> Option<String> {
     None
 }
 
-/// Of one directory any name means that one.
+/// With a single log directory, any name refers to that directory.
 fn unknown_cordon(dirs: &[PathBuf], names: &[String]) -> Option<String> {
     let is_unknown = |name: &&String| dirs.len() > 1 && !dirs.iter().any(|dir| names_dir(name, dir));
     let unknown = names.iter().filter(|name| !name.is_empty()).find(is_unknown)?;
@@ -69,12 +69,12 @@ fn cordoned_at_start(settings: &Settings) -> Vec<String> {
 }
 
 impl BrokerConfig {
-    /// `cordoned.log.dirs`, whatever requests have set.
+    /// The static value of `cordoned.log.dirs`, ignoring dynamic overrides.
     pub fn cordoned_at_start(&self) -> Vec<String> {
         cordoned_at_start(self.settings())
     }
 
-    /// What is wrong with a value of `cordoned.log.dirs` for this broker.
+    /// Returns an error message if `value` is not a valid `cordoned.log.dirs` for this broker.
     pub fn refuse_cordon(&self, value: &str) -> Option<String> {
         let dirs: Vec<_> = std::iter::once(&self.data_dir)
             .chain(&self.further_dirs)

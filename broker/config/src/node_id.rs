@@ -1,15 +1,14 @@
 //! The id of this node: `node.id`, or `broker.id`, its older name.
 //!
-//! As for every setting, the stronger place wins. -1, the default of old releases of Kafka, gives no id under either name.
+//! The source with higher precedence wins. Under either name, -1 (the default of old Kafka releases) means unset.
 
 use super::ConfigError;
 use super::settings::Settings;
 
 const NAMES: [&str; 2] = ["node.id", "broker.id"];
 
-/// The id that this node has.
-pub(super) fn of(settings: &Settings) -> Result<i32, ConfigError> {
-    match NAMES.map(|name| given(settings, name)) {
+pub(super) fn resolve(settings: &Settings) -> Result<i32, ConfigError> {
+    match NAMES.map(|name| configured_id(settings, name)) {
         [Some((_, node)), Some((_, broker))] if node == broker => Ok(node),
         [Some((of_node, node)), Some((of_broker, broker))] if of_node == of_broker => Err(ConfigError::Conflict {
             origin: settings.origin("broker.id"),
@@ -23,10 +22,11 @@ pub(super) fn of(settings: &Settings) -> Result<i32, ConfigError> {
 
 /// Whether an id was given, under either name.
 pub(super) fn is_given(settings: &Settings) -> bool {
-    NAMES.iter().any(|name| given(settings, name).is_some())
+    NAMES.iter().any(|name| configured_id(settings, name).is_some())
 }
 
-/// A sentence where an id was asked for that nobody makes: old releases of Kafka did, today's refuse such a file.
+/// Warns if the settings ask for a generated id. Old Kafka releases generated ids, and current releases reject such a
+/// file.
 pub(super) fn warning(settings: &Settings) -> Option<String> {
     let name = NAMES.iter().rfind(|name| settings.origin(name).layer() > 0)?;
     (!is_given(settings)).then(|| {
@@ -38,8 +38,8 @@ pub(super) fn warning(settings: &Settings) -> Option<String> {
     })
 }
 
-/// How strong the place is that gives an id under a name, and the id.
-fn given(settings: &Settings, name: &str) -> Option<(u8, i32)> {
+/// The precedence layer and value of the id set under `name`, if any.
+fn configured_id(settings: &Settings, name: &str) -> Option<(u8, i32)> {
     let (layer, id) = (settings.origin(name).layer(), settings.int(name));
     (layer > 0 && id >= 0).then_some((layer, id))
 }

@@ -8,13 +8,13 @@ use super::listeners::protocol_map;
 use super::settings::{Assignment, Settings, checked_property};
 use super::{ConfigError, properties};
 
-/// A sentence for each such promise, with both places.
+/// One warning per overridden security setting, naming both sources.
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     let warning = |hidden: &Assignment| {
         let why = match hidden.name.as_str() {
             "listeners" if is_secured(settings, &hidden.value) => "connections are neither encrypted nor authenticated",
             AUTHORIZER if !hidden.value.trim().is_empty() && settings.text(AUTHORIZER).is_none() => NO_AUTHORIZER,
-            name => refusal(name, hidden)?,
+            name => rejection_reason(name, hidden)?,
         };
         let Assignment { name, value, origin } = hidden;
         Some(format!(
@@ -25,7 +25,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     settings.hidden().iter().filter_map(warning).collect()
 }
 
-/// Whether a value of `listeners` has one for clients that is to be encrypted or authenticated.
+/// Whether a `listeners` value includes a client listener with TLS or SASL.
 fn is_secured(settings: &Settings, listeners: &str) -> bool {
     let protocols = protocol_map(settings).unwrap_or_default();
     let quorum = settings.list("controller.listener.names");
@@ -37,8 +37,8 @@ fn is_secured(settings: &Settings, listeners: &str) -> bool {
     })
 }
 
-/// Why the value would have been refused, had it not been replaced.
-fn refusal(name: &str, hidden: &Assignment) -> Option<&'static str> {
+/// Why the value would have been rejected if it had not been overridden.
+fn rejection_reason(name: &str, hidden: &Assignment) -> Option<&'static str> {
     let property = properties::broker_property(name).filter(|property| !property.is_sensitive())?;
     match checked_property(property, name, &hidden.value, &hidden.origin) {
         Err(ConfigError::Refused { reason, .. }) => Some(reason.text()),

@@ -1,4 +1,4 @@
-//! A password from a file or a pipe: one line, without its end.
+//! Reads a single-line password from a file or pipe, without the trailing newline.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -8,23 +8,22 @@ use zeroize::Zeroizing;
 
 const MAX_BYTES: u64 = 4096;
 
-/// Why there is no password. Follows the name of the place.
+/// An error in reading a password. The message is meant to follow the source's name.
 #[derive(Debug, thiserror::Error)]
 pub enum PasswordError {
-    /// It cannot be read.
     #[error("cannot be read: {0}")]
     Read(#[from] io::Error),
-    /// It has something else.
+    /// The content is empty, too long, or not a single line.
     #[error("contains no valid password: expected one line of 1 to {MAX_BYTES} bytes")]
     NoPassword,
 }
 
-/// The password that a file has.
+/// Reads a password from a file.
 pub fn of_file(path: &Path) -> Result<Zeroizing<String>, PasswordError> {
     read(File::open(path)?)
 }
 
-/// The password that `source` gives up to its end.
+/// Reads `source` to its end as a password.
 pub fn read(source: impl Read) -> Result<Zeroizing<String>, PasswordError> {
     let mut text = Zeroizing::new(String::new());
     source.take(2 * MAX_BYTES).read_to_string(&mut text)?;

@@ -1,4 +1,4 @@
-//! All that is wrong with a configuration, told at once, so that a file is mended in one go.
+//! Reports all configuration errors at once, so that they can be fixed in one pass.
 
 use std::fmt;
 
@@ -6,11 +6,11 @@ use super::broker::BrokerConfig;
 use super::settings::{Assignment, Settings};
 use super::{ConfigError, remote};
 
-/// What is wrong with a configuration: at least one thing.
+/// A non-empty list of configuration errors.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Problems(Vec<ConfigError>);
 
-/// One problem as its sentence, several as a line each.
+/// Prints a single error as is, and several errors one per line.
 impl fmt::Display for Problems {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [problem] = self.0.as_slice() {
@@ -23,7 +23,7 @@ impl fmt::Display for Problems {
 
 impl std::error::Error for Problems {}
 
-/// Properties that are checked together: where one is wrong, what is said of the others may only follow from that.
+/// Properties that are validated together. If one is invalid, the rest are dropped too, to avoid follow-on errors.
 const RELATED: [&[&str]; 6] = [
     &[
         "advertised.listeners",
@@ -40,8 +40,8 @@ const RELATED: [&[&str]; 6] = [
 ];
 
 impl BrokerConfig {
-    /// Builds the configuration that a start is given, or tells all that is wrong with it, the problems with reading it among
-    /// them. `host_name` as in [`BrokerConfig::new`].
+    /// Builds the startup configuration, or returns all its errors together with the earlier `problems`. See
+    /// [`BrokerConfig::new`] for `host_name`.
     pub fn at_start(
         assignments: impl IntoIterator<Item = Assignment>,
         mut problems: Vec<ConfigError>,
@@ -50,14 +50,13 @@ impl BrokerConfig {
         let (mut settings, found) = Settings::read(assignments);
         let mut warnings = Vec::new();
         for (name, problem) in found {
-            forget(&mut settings, &name);
+            drop_with_related(&mut settings, &name);
             match remote::tolerates(&settings, &problem) {
                 true => warnings.push(format!("{problem}; the default applies")),
                 false => problems.push(problem),
             }
         }
-        // What does not fit together is found one by one. Each time the value is taken out that was found, for the rest to
-        // be looked at.
+        // `new` reports only the first conflict, so drop the offending value and retry to find the rest.
         loop {
             let problem = match BrokerConfig::new(settings.clone(), host_name) {
                 Ok(mut config) if problems.is_empty() => {
@@ -67,10 +66,10 @@ impl BrokerConfig {
                 Ok(_) => break,
                 Err(problem) => problem,
             };
-            let blamed = blamed(&settings, &problem);
+            let blamed = offending_property(&settings, &problem);
             problems.push(problem);
             match blamed {
-                Some(name) => forget(&mut settings, &name),
+                Some(name) => drop_with_related(&mut settings, &name),
                 None => break,
             }
         }
@@ -79,18 +78,18 @@ impl BrokerConfig {
     }
 }
 
-/// The name whose value a problem is about: the one that was set there. Only `--set` can stand for several.
-fn blamed(settings: &Settings, problem: &ConfigError) -> Option<String> {
-    let there = settings
+/// The property that caused an error, identified by its origin. Only `--set` can be the origin of several properties.
+fn offending_property(settings: &Settings, problem: &ConfigError) -> Option<String> {
+    let same_origin = settings
         .set_at_start()
         .filter(|(_, _, origin)| Some(*origin) == problem.origin());
-    let names: Vec<&str> = there.map(|(name, ..)| name).collect();
+    let names: Vec<&str> = same_origin.map(|(name, ..)| name).collect();
     let text = problem.to_string();
     let blamed = names.iter().find(|name| names.len() == 1 || text.contains(**name));
     blamed.map(|name| (*name).to_owned())
 }
 
-fn forget(settings: &mut Settings, name: &str) {
+fn drop_with_related(settings: &mut Settings, name: &str) {
     settings.forget(name);
     for related in RELATED.iter().filter(|related| related.contains(&name)) {
         related.iter().for_each(|name| settings.forget(name));

@@ -1,4 +1,4 @@
-//! Over how long quotas are measured, and how many connections listeners take.
+//! Quota windows and connection limits.
 
 use std::collections::BTreeMap;
 
@@ -10,20 +10,20 @@ use super::settings::Settings;
 const MAX_CONNECTIONS: &str = "max.connections";
 const MAX_CREATION_RATE: &str = "max.connection.creation.rate";
 
-/// What the file says of quotas. Those of clients are in the metadata.
+/// The broker's quota settings. Client quotas are stored in the metadata.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QuotaConfig {
     /// `quota.window.num` and `quota.window.size.seconds`.
     pub windows: Windows,
-    /// The same behind `controller.`.
+    /// `controller.quota.window.num` and `controller.quota.window.size.seconds`.
     pub windows_of_mutations: Windows,
-    /// `max.connection.creation.rate`; `None` is no limit.
+    /// `max.connection.creation.rate`; `None` means unlimited.
     pub max_creation_rate: Option<usize>,
-    /// By the listener's name in small letters. They hold beside the broker's.
+    /// Keyed by lower-case listener name. These limits apply in addition to the broker-wide limits.
     pub listeners: BTreeMap<String, ListenerLimits>,
 }
 
-/// What stands behind `listener.name.<listener>.`; `None` is no limit.
+/// Limits set with the prefix `listener.name.<listener>.`; `None` means unlimited.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct ListenerLimits {
     /// `max.connections`.
@@ -44,7 +44,7 @@ impl QuotaConfig {
         };
         let mut listeners: BTreeMap<String, ListenerLimits> = BTreeMap::new();
         for name in settings.names() {
-            let Some((listener, rest)) = of_listener(name) else {
+            let Some((listener, rest)) = split_listener_limit(name) else {
                 continue;
             };
             let limits = listeners.entry(listener.to_ascii_lowercase()).or_default();
@@ -71,12 +71,12 @@ impl QuotaConfig {
     }
 }
 
-/// A sentence for each limit of a listener that takes no clients.
+/// Warns about each limit whose listener is not a client listener.
 pub(super) fn warnings(settings: &Settings, listeners: &Listeners) -> Vec<String> {
-    let is_there = |name: &str| listeners.clients.iter().any(|it| it.name.eq_ignore_ascii_case(name));
+    let exists = |name: &str| listeners.clients.iter().any(|it| it.name.eq_ignore_ascii_case(name));
     let names = settings.names().into_iter();
-    let in_vain = names.filter(|name| of_listener(name).is_some_and(|(listener, _)| !is_there(listener)));
-    in_vain
+    let unused = names.filter(|name| split_listener_limit(name).is_some_and(|(listener, _)| !exists(listener)));
+    unused
         .map(|name| {
             format!(
                 "{}: {name} has no effect: no client listener has that name",
@@ -86,8 +86,8 @@ pub(super) fn warnings(settings: &Settings, listeners: &Listeners) -> Vec<String
         .collect()
 }
 
-/// The listener and the property, where this is the name of one of its limits.
-pub(super) fn of_listener(name: &str) -> Option<(&str, &str)> {
+/// Splits the name of a per-listener connection limit into listener and property.
+pub(super) fn split_listener_limit(name: &str) -> Option<(&str, &str)> {
     let (listener, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
     [MAX_CONNECTIONS, MAX_CREATION_RATE]
         .contains(&rest)

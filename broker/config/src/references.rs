@@ -1,8 +1,8 @@
-//! References in values, as Kafka's own config providers resolve them: `${env:NAME}` is an environment variable,
-//! `${file:PATH:NAME}` a property in another file, `${directory:DIR:NAME}` what a file of the directory holds. The names before
-//! the first colon are those that `config.providers` gives to the providers.
+//! Resolves references as Kafka's built-in config providers do: `${env:NAME}` is an environment variable,
+//! `${file:PATH:NAME}` a property in another file, and `${directory:DIR:NAME}` a file's contents. `config.providers`
+//! defines the provider names.
 //!
-//! What cannot be resolved stays as it stands; where a setting that is served has it, its value is refused later.
+//! An unresolvable reference is left unchanged. If it is in a supported setting, validation rejects it later.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -22,23 +22,23 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$\{(?<provider>[^}:]*):(?:(?<path>[^}:]*):)?(?<key>[^}]*)\}").expect("a test uses it")
 });
 
-/// Where values stand outside of the configuration.
+/// Access to environment variables and files.
 pub trait Outside {
     /// An environment variable.
     fn variable(&self, name: &str) -> Option<String>;
-    /// What a file holds.
+    /// A file's contents, if it is readable.
     fn file(&self, path: &Path) -> Option<Vec<u8>>;
 }
 
-enum Kind {
+enum Provider {
     Variables { allowed: Option<Regex> },
     File { allowed: Vec<String> },
     Directory { allowed: Vec<String> },
 }
 
-/// Resolves the references in all values. The providers' own settings have done their work then, and are left out.
+/// Resolves the references in all values, and removes the `config.providers*` settings.
 pub fn resolve(assignments: Vec<Assignment>, outside: &dyn Outside) -> Vec<Assignment> {
-    // Later assignments are of a stronger layer, or of a later line.
+    // Assignments are in ascending order of precedence, so the last wins.
     let settings: BTreeMap<String, String> = assignments
         .iter()
         .filter(|assignment| assignment.name.starts_with(PROVIDERS))
@@ -47,8 +47,8 @@ pub fn resolve(assignments: Vec<Assignment>, outside: &dyn Outside) -> Vec<Assig
     let Some(names) = settings.get(PROVIDERS) else {
         return assignments;
     };
-    let provider = |name: &str| Some((name.to_owned(), kind(name, &settings)?));
-    let providers: BTreeMap<String, Kind> = names.split(',').map(str::trim).filter_map(provider).collect();
+    let provider = |name: &str| Some((name.to_owned(), builtin_provider(name, &settings)?));
+    let providers: BTreeMap<String, Provider> = names.split(',').map(str::trim).filter_map(provider).collect();
     let resolved = |mut assignment: Assignment| {
         let value = |reference: &Captures<'_>| {
             look_up(&providers, reference, outside).unwrap_or_else(|| reference[0].to_owned())
@@ -74,7 +74,7 @@ pub fn of_unsupported_providers(assignments: &[Assignment]) -> Vec<ConfigError> 
         let mut references = REFERENCE.captures_iter(value);
         let class = references.find_map(|reference| unsupported(&reference["provider"]))?;
         let is_known = properties::find_broker_name(name).is_some() && has_effect(name);
-        let is_used = is_known && settings.origin(name) == *origin && secured::unused(&settings, name).is_none();
+        let is_used = is_known && settings.origin(name) == *origin && secured::unused_reason(&settings, name).is_none();
         is_used.then(|| ConfigError::Conflict {
             origin: origin.clone(),
             problem: format!(
@@ -87,8 +87,8 @@ pub fn of_unsupported_providers(assignments: &[Assignment]) -> Vec<ConfigError> 
     with_reference.filter_map(problem).collect()
 }
 
-/// The provider of a name, where it is one of Kafka's own.
-fn kind(name: &str, settings: &BTreeMap<String, String>) -> Option<Kind> {
+/// The provider with this name, if its class is one of Kafka's built-in providers.
+fn builtin_provider(name: &str, settings: &BTreeMap<String, String>) -> Option<Provider> {
     let setting = |what: &str| settings.get(&format!("{PROVIDERS}.{name}.{what}"));
     let allowed_paths = || {
         let paths = setting("param.allowed.paths")
@@ -102,29 +102,29 @@ fn kind(name: &str, settings: &BTreeMap<String, String>) -> Option<Kind> {
     match setting("class")?.rsplit('.').next()? {
         "EnvVarConfigProvider" => {
             let pattern = setting("param.allowlist.pattern").map(|pattern| Regex::new(&format!("^(?:{pattern})$")));
-            // A pattern that nobody can read allows nothing.
+            // An invalid pattern allows nothing.
             let allowed = pattern.transpose().ok()?;
-            Some(Kind::Variables { allowed })
+            Some(Provider::Variables { allowed })
         }
-        "FileConfigProvider" => Some(Kind::File {
+        "FileConfigProvider" => Some(Provider::File {
             allowed: allowed_paths(),
         }),
-        "DirectoryConfigProvider" => Some(Kind::Directory {
+        "DirectoryConfigProvider" => Some(Provider::Directory {
             allowed: allowed_paths(),
         }),
         _ => None,
     }
 }
 
-fn look_up(providers: &BTreeMap<String, Kind>, reference: &Captures<'_>, outside: &dyn Outside) -> Option<String> {
+fn look_up(providers: &BTreeMap<String, Provider>, reference: &Captures<'_>, outside: &dyn Outside) -> Option<String> {
     let path = reference.name("path").map(|path| Path::new(path.as_str()));
     let key = &reference["key"];
     match providers.get(&reference["provider"])? {
-        Kind::Variables { allowed } => {
+        Provider::Variables { allowed } => {
             let is_allowed = allowed.as_ref().is_none_or(|allowed| allowed.is_match(key));
             (path.is_none() && is_allowed).then(|| outside.variable(key)).flatten()
         }
-        Kind::File { allowed } => {
+        Provider::File { allowed } => {
             let bytes = outside.file(path.filter(|path| is_allowed(path, allowed))?)?;
             let entries = java_properties::parse(&bytes).ok()?;
             entries
@@ -132,7 +132,7 @@ fn look_up(providers: &BTreeMap<String, Kind>, reference: &Captures<'_>, outside
                 .rfind(|entry| entry.key == key)
                 .map(|entry| entry.value)
         }
-        Kind::Directory { allowed } => {
+        Provider::Directory { allowed } => {
             let file = path?.join(key);
             let is_there = !key.contains('/') && is_allowed(&file, allowed);
             let bytes = is_there.then(|| outside.file(&file)).flatten()?;
@@ -141,7 +141,7 @@ fn look_up(providers: &BTreeMap<String, Kind>, reference: &Captures<'_>, outside
     }
 }
 
-/// Whether a path lies below one of the allowed ones; all do where none is named.
+/// Whether `path` is under an allowed path. An empty list allows all paths.
 fn is_allowed(path: &Path, allowed: &[String]) -> bool {
     let goes_up = path.components().any(|component| component == Component::ParentDir);
     allowed.is_empty() || (!goes_up && allowed.iter().any(|allowed| path.starts_with(allowed)))

@@ -1,6 +1,7 @@
 //! TLS settings that a config provider reads from files, which may change while the broker runs.
 //!
-//! The configuration keeps the values of the start. A listener reads the current ones whenever it checks its stores for changes.
+//! The configuration keeps the startup values. A listener rereads them whenever it checks its key and trust stores for
+//! changes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ const PROVIDERS: &str = "config.providers";
 pub struct Reloadable(Vec<(Assignment, ValueSource)>);
 
 impl Reloadable {
-    /// Finds them among assignments whose references are not resolved yet.
+    /// Collects the reloadable settings. `assignments` must still contain their references.
     pub fn new(assignments: &[Assignment], outside: Arc<dyn Outside + Send + Sync>) -> Self {
         let providers = assignments.iter().filter(|it| it.name.starts_with(PROVIDERS));
         let providers: Vec<Assignment> = providers.cloned().collect();
@@ -34,7 +35,7 @@ impl Reloadable {
                     None => Ok(value),
                 }
             });
-            // What does not resolve now is literal text, perhaps of a password.
+            // A reference that does not resolve at startup is literal text, perhaps part of a password.
             source().is_ok().then(|| (assignment.clone(), source))
         };
         let referring = assignments.iter().filter(is_of_tls);
@@ -42,7 +43,8 @@ impl Reloadable {
         Reloadable(referring.filter_map(with_source).collect())
     }
 
-    /// Gives a listener's properties their sources, except where a stronger layer, a request or the listener's prefix overrides one.
+    /// Attaches reload sources to a listener's properties, unless a higher-precedence, dynamic or listener-specific
+    /// value overrides them.
     pub(super) fn attach(&self, settings: &Settings, listener: &str, properties: &mut Properties) {
         let (prefix, names) = (format!("listener.name.{listener}."), settings.names());
         let short_names: Vec<_> = properties.iter().map(|(name, _)| name.to_owned()).collect();

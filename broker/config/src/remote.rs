@@ -13,7 +13,8 @@ use super::{ConfigError, KeySource, Value, properties};
 const ENABLE: &str = "remote.log.storage.system.enable";
 const STORE: &str = "weir.remote.store";
 const PLAINTEXT: &str = "weir.remote.plaintext.allowed";
-/// Kafka's reader threads each wait for one download. Here a thread's worth is so many, because prefetch needs several for one reader.
+/// A Kafka reader thread runs one download at a time. Weir allows more per configured thread, because prefetching needs
+/// several per reader.
 const REQUESTS_PER_READER_THREAD: usize = 8;
 
 /// Tiered storage on a broker.
@@ -22,9 +23,9 @@ const REQUESTS_PER_READER_THREAD: usize = 8;
 pub struct RemoteConfig {
     /// `weir.remote.store`.
     pub store: String,
-    /// Where the key of the objects comes from, if they are encrypted.
+    /// The key source, if remote objects are encrypted.
     pub key: Option<KeySource>,
-    /// The node's part.
+    /// Upload, cache and compaction settings.
     pub settings: RemoteSettings,
 }
 
@@ -41,8 +42,8 @@ impl RemoteConfig {
             );
             return Err(conflict(settings, ENABLE, problem));
         };
-        let key = KeySource::named(settings, "weir.remote.key.file", "weir.remote.key.command")?;
-        if key.is_none() && KeySource::of(settings)?.is_some() && !settings.bool(PLAINTEXT) {
+        let key = KeySource::from_settings(settings, "weir.remote.key.file", "weir.remote.key.command")?;
+        if key.is_none() && KeySource::for_data_dir(settings)?.is_some() && !settings.bool(PLAINTEXT) {
             let problem = format!(
                 "the data directory is encrypted, but tiered records would not be: set weir.remote.key.file or weir.remote.key.command \
                  to the same key on all nodes, or {PLAINTEXT}=true"
@@ -58,8 +59,8 @@ impl RemoteConfig {
     }
 }
 
-/// Whether an invalid value gives only a warning at startup. Kafka's tiering settings matter only if tiering is on, and Kafka 3.9 has -1
-/// for the default size of a pool.
+/// Whether an invalid value causes only a warning at startup. Kafka's tiering settings matter only if tiering is
+/// enabled, and Kafka 3.9 uses -1 for a thread pool's default size.
 pub(super) fn tolerates(settings: &Settings, problem: &ConfigError) -> bool {
     const PREFIXES: [&str; 4] = [
         "remote.",

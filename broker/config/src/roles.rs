@@ -1,4 +1,4 @@
-//! `process.roles`, and what follows from it for the node's listeners and for its part in a cluster.
+//! `process.roles` and its effect on the node's listeners and cluster membership.
 
 use node::metadata::image::Roles;
 use node::metadata::quorum::Declaration;
@@ -8,7 +8,7 @@ use super::{BrokerConfig, ClusterConfig};
 
 pub(super) const ROLES: &str = "process.roles";
 
-/// The settings by which the controller creates topics. In Kafka the brokers apply them.
+/// Defaults that the controller uses to create topics. In Kafka, the brokers apply them.
 const TOPIC_DEFAULTS: [&str; 13] = [
     "default.replication.factor",
     "num.partitions",
@@ -25,8 +25,7 @@ const TOPIC_DEFAULTS: [&str; 13] = [
     "transaction.state.log.segment.bytes",
 ];
 
-/// The roles as they are set.
-pub(super) fn of(settings: &Settings) -> Roles {
+pub(super) fn configured(settings: &Settings) -> Roles {
     let roles = settings.list(ROLES);
     match &roles[..] {
         [first, others @ ..] if others.iter().all(|other| other == first) => Roles::named(first),
@@ -34,9 +33,10 @@ pub(super) fn of(settings: &Settings) -> Roles {
     }
 }
 
-/// Kafka refuses a broker-only node among the voters. Earlier releases of Weir ignored the role, and clusters rely on its vote.
+/// Kafka rejects a broker-only node in the voter list. Weir only warns: earlier releases ignored the role, so existing
+/// clusters rely on the node's vote.
 pub(super) fn warning(settings: &Settings, cluster: &ClusterConfig) -> Option<String> {
-    (of(settings) != cluster.roles).then(|| {
+    (configured(settings) != cluster.roles).then(|| {
         format!(
             "{}: {ROLES} is broker, but this node is one of the listed voters, so it is a controller too. Set \
              {ROLES}=broker,controller, or remove it from the list",
@@ -45,7 +45,7 @@ pub(super) fn warning(settings: &Settings, cluster: &ClusterConfig) -> Option<St
     })
 }
 
-/// What the node tells the controller about its settings.
+/// The roles, voter list and topic defaults that the node reports to the controller.
 pub(super) fn declaration(settings: &Settings, roles: Roles, list: &[super::Founder]) -> Declaration {
     let mut declaration = Declaration::new(roles);
     for entry in list {

@@ -1,11 +1,11 @@
-//! Which settings in the metadata are not to be shown.
+//! Identifies the config records whose values must be redacted.
 
 use node::metadata::image::ResourceType;
 use node::metadata::record::ConfigRecord;
 
 use super::properties::{BrokerName, find_broker_name};
 
-/// Whether a record sets a broker's or a link's password, or something unknown that may be one.
+/// Whether a record sets a sensitive broker or link property, or an unknown broker property, which might be sensitive.
 pub fn is_secret(config: &ConfigRecord) -> bool {
     if config.resource_type == ResourceType::Link.code() {
         return link::definition::is_secret(&config.name);

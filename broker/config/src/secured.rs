@@ -1,4 +1,4 @@
-//! The settings of TLS and SASL, as one listener has them.
+//! Per-listener TLS and SASL settings.
 
 use std::time::Duration;
 
@@ -11,16 +11,16 @@ use super::properties::{BrokerName, find_broker_name};
 use super::settings::{Origin, Settings};
 use super::{ConfigError, HostPort, PeerTls};
 
-/// Beside `ssl.*` and `sasl.*`, what a listener's security goes by.
-const OTHERS: [&str; 2] = ["connections.max.reauth.ms", PRINCIPALS];
+/// Security properties other than `ssl.*` and `sasl.*`.
+const OTHER_PROPERTIES: [&str; 2] = ["connections.max.reauth.ms", PRINCIPAL_BUILDER];
 const CLIENT_AUTH: &str = "ssl.client.auth";
-const PRINCIPALS: &str = "principal.builder.class";
-/// The one way to make principals that is served.
-const KAFKAS_PRINCIPALS: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
-/// Names the listener whose security the admin listener has.
-const OF_ADMIN: &str = "weir.admin.listener.name";
+const PRINCIPAL_BUILDER: &str = "principal.builder.class";
+/// The only supported principal builder.
+const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+/// Names the listener whose security settings the admin listener uses.
+const ADMIN_LISTENER: &str = "weir.admin.listener.name";
 
-/// The limits of connections that have not shown yet who they are.
+/// Limits for unauthenticated connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandshakeConfig {
     /// `weir.max.handshakes`.
@@ -45,13 +45,14 @@ impl HandshakeConfig {
     }
 }
 
-/// What was set for all listeners, and over it what was for this one. Behind `listener.name.<listener>.` a mechanism may stand, which
-/// stays: `plain.sasl.jaas.config`. As in Kafka, a listener with logins asks for certificates only if it is told so by name.
+/// A listener's security properties: the broker-wide values, overridden by those prefixed with
+/// `listener.name.<listener>.`. A mechanism prefix is kept, as in `plain.sasl.jaas.config`. As in Kafka, a SASL
+/// listener honors `ssl.client.auth` only with the listener prefix.
 pub fn of_listener(settings: &Settings, listener: &str, protocol: Protocol) -> Properties {
     let prefix = format!("listener.name.{}.", listener.to_ascii_lowercase());
     let is_common = |name: &str| match name {
         CLIENT_AUTH => !protocol.has_sasl(),
-        _ => name.starts_with("ssl.") || name.starts_with("sasl.") || OTHERS.contains(&name),
+        _ => name.starts_with("ssl.") || name.starts_with("sasl.") || OTHER_PROPERTIES.contains(&name),
     };
     let names = settings.names();
     let common = names.iter().filter(|name| is_common(name)).map(|name| (*name, *name));
@@ -63,35 +64,36 @@ pub fn of_listener(settings: &Settings, listener: &str, protocol: Protocol) -> P
     common.chain(own).filter_map(value).collect()
 }
 
-/// Refuses a class that would name users otherwise than they are named here: rules would be about others than they are meant for.
+/// Rejects a custom principal builder. Ignoring it would change principal names, so ACLs would apply to the wrong
+/// users.
 pub(super) fn check_principals(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
     let secured = listeners
         .iter()
         .filter(|listener| listener.protocol != Protocol::Plaintext);
-    let mut classes = secured.filter_map(|listener| listener.security.get(PRINCIPALS));
-    match classes.find(|class| *class != KAFKAS_PRINCIPALS) {
+    let mut classes = secured.filter_map(|listener| listener.security.get(PRINCIPAL_BUILDER));
+    match classes.find(|class| *class != DEFAULT_PRINCIPAL_BUILDER) {
         Some(class) => {
             let problem = format!(
-                "{PRINCIPALS} is {class}, but Weir cannot load Java classes: remove it, and map certificates to users with \
+                "{PRINCIPAL_BUILDER} is {class}, but Weir cannot load Java classes: remove it, and map certificates to users with \
                  ssl.principal.mapping.rules"
             );
-            Err(conflict(settings, PRINCIPALS, problem))
+            Err(conflict(settings, PRINCIPAL_BUILDER, problem))
         }
         None => Ok(()),
     }
 }
 
-/// The listener whose TLS and login the admin listener has. Where nothing is said, it is as open as this machine, or as the most open of
-/// the listeners that others reach.
-pub(super) fn of_admin(
+/// The listener whose TLS and authentication the admin listener uses. The default is the first secured listener, or
+/// none if the admin address is loopback or a remotely reachable listener is plaintext.
+pub(super) fn admin_security(
     settings: &Settings,
     listeners: &[Listener],
     admin: &HostPort,
 ) -> Result<Option<String>, ConfigError> {
     let is_secured = |listener: &&Listener| listener.protocol != Protocol::Plaintext;
-    let Some(name) = settings.text(OF_ADMIN) else {
-        let mut reached = listeners.iter().filter(|listener| !listener.listen.is_loopback());
-        let is_open = admin.is_loopback() || reached.any(|listener| !is_secured(&listener));
+    let Some(name) = settings.text(ADMIN_LISTENER) else {
+        let mut reachable = listeners.iter().filter(|listener| !listener.listen.is_loopback());
+        let is_open = admin.is_loopback() || reachable.any(|listener| !is_secured(&listener));
         let first = listeners.iter().find(is_secured).filter(|_| !is_open);
         return Ok(first.map(|listener| listener.name.clone()));
     };
@@ -104,10 +106,10 @@ pub(super) fn of_admin(
         None => {
             let names: Vec<_> = listeners.iter().map(|listener| listener.name.as_str()).collect();
             let problem = format!(
-                "{OF_ADMIN} is {name}, which is not a listener: use one of {}, or none",
+                "{ADMIN_LISTENER} is {name}, which is not a listener: use one of {}, or none",
                 names.join(", ")
             );
-            Err(conflict(settings, OF_ADMIN, problem))
+            Err(conflict(settings, ADMIN_LISTENER, problem))
         }
     }
 }
@@ -116,21 +118,21 @@ fn is_secret(name: &str) -> bool {
     matches!(find_broker_name(name), Some(BrokerName::Property(it) | BrokerName::OfListener(it)) if it.is_sensitive())
 }
 
-/// Refuses a secret with a reference that was not resolved, unless nobody could log in by it.
+/// Rejects a secret with an unresolved reference, unless it cannot be used to authenticate.
 pub(super) fn check_secrets(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
     if !listeners.iter().any(|listener| listener.protocol.has_sasl()) {
         return Ok(());
     }
     for (name, value, _) in settings.set_at_start().filter(|(name, ..)| is_secret(name)) {
         let hint = value.to_text().and_then(|text| hint::of_secret(&text));
-        if let Some(hint) = hint.filter(|_| unused(settings, name).is_none()) {
+        if let Some(hint) = hint.filter(|_| unused_reason(settings, name).is_none()) {
             return Err(conflict(settings, name, format!("{name}: {hint}")));
         }
     }
     Ok(())
 }
 
-/// A sentence for each secret that stands among the arguments of the process.
+/// Warns about each secret that is passed on the command line.
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     let shown = settings
         .set_at_start()
@@ -144,8 +146,8 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
         .collect()
 }
 
-/// Why a setting of TLS or SASL that is served has no effect, if it has none: no listener that it is for speaks that.
-pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
+/// Returns why a TLS or SASL setting has no effect, if no listener that it applies to uses that protocol.
+pub(super) fn unused_reason(settings: &Settings, name: &str) -> Option<&'static str> {
     let (only, rest) = match name
         .strip_prefix("listener.name.")
         .and_then(|rest| rest.split_once('.'))
@@ -153,17 +155,17 @@ pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
         Some((listener, rest)) => (Some(listener), rest),
         None => (None, name),
     };
-    let (speaks, why): (fn(Protocol) -> bool, _) = match rest {
+    let (applies_to, why): (fn(Protocol) -> bool, _) = match rest {
         CLIENT_AUTH if only.is_none() => (
             |protocol| protocol == Protocol::Ssl,
             "it applies to SSL listeners; for a SASL_SSL listener, prefix it with listener.name.NAME.",
         ),
         _ if rest.starts_with("ssl.") => (Protocol::has_tls, "it applies to no listener that uses SSL or SASL_SSL"),
-        _ if rest.starts_with("sasl.") || rest.contains(".sasl.") || rest.ends_with(OTHERS[0]) => (
+        _ if rest.starts_with("sasl.") || rest.contains(".sasl.") || rest.ends_with(OTHER_PROPERTIES[0]) => (
             Protocol::has_sasl,
             "it applies to no listener that uses SASL_SSL or SASL_PLAINTEXT",
         ),
-        PRINCIPALS => (
+        PRINCIPAL_BUILDER => (
             |protocol| protocol != Protocol::Plaintext,
             "it applies to no listener that authenticates clients",
         ),
@@ -174,12 +176,12 @@ pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
     let names = listeners
         .iter()
         .filter_map(|listener| Some(listener.split_once("://")?.0.to_ascii_uppercase()));
-    let of_nodes = PeerTls::new(settings)
+    let peer_tls = PeerTls::new(settings)
         .ok()
         .flatten()
         .filter(|_| rest.starts_with("ssl."));
-    let names = names.chain(of_nodes.map(|tls| tls.listener));
+    let names = names.chain(peer_tls.map(|tls| tls.listener));
     let mut names = names.filter(|name| only.is_none_or(|only| only.eq_ignore_ascii_case(name)));
-    let is_used = names.any(|name| Protocol::named(map.get(&name).unwrap_or(&name)).is_some_and(speaks));
+    let is_used = names.any(|name| Protocol::named(map.get(&name).unwrap_or(&name)).is_some_and(applies_to));
     (!is_used).then_some(why)
 }

@@ -7,7 +7,6 @@ use node::metadata::topic_name::validate_topic_name;
 use weir_coordinator::group::Family;
 use weir_coordinator::share::{DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset, Rules, ShareConfig};
 
-/// What a broker has.
 pub(super) fn read(settings: &Settings) -> Result<ShareConfig, ConfigError> {
     let bounded = |rest| bounded(settings, Family::Share, rest).map(|it| it.default_ms);
     let short = |value: i32| i16::try_from(value).expect("the table bounds it");
@@ -24,7 +23,7 @@ pub(super) fn read(settings: &Settings) -> Result<ShareConfig, ConfigError> {
     })
 }
 
-/// Checks the texts among a group's properties.
+/// Validates a share group's string-valued properties.
 pub(super) fn check_text(name: &str, text: &str, origin: &Origin) -> Result<(), ConfigError> {
     let problem = match (name, text.trim()) {
         (OFFSET_RESET, text) if OffsetReset::parse(text).is_none() => {

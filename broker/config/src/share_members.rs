@@ -1,4 +1,4 @@
-//! Those of the properties `group.share.*` that are about members.
+//! Reads the membership settings among the `group.share.*` properties.
 
 use super::ConfigError;
 use super::consumer_groups::timing;
@@ -6,10 +6,9 @@ use super::error::conflict;
 use super::settings::Settings;
 use weir_coordinator::group::{Family, ShareGroupConfig};
 
-/// The one assignor, by its name and by its class in Kafka.
+/// The only supported assignor: its short name and its Kafka class name.
 const SIMPLE: [&str; 2] = ["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"];
 
-/// What the broker of this id has for the members of share groups.
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ShareGroupConfig, ConfigError> {
     let property = "group.share.assignors";
     if !matches!(&settings.list(property)[..], [name] if SIMPLE.contains(&name.as_str())) {

@@ -1,7 +1,7 @@
-//! Settings of a single broker that were written for one broker among several.
+//! Detects a standalone broker whose settings were meant for a multi-broker cluster.
 //!
-//! Brokers that share such settings would each form a healthy cluster of their own, and split their clients' data. So clear
-//! evidence refuses a new data directory; weaker hints, and existing directories, get a warning.
+//! Brokers with such settings would each form a separate cluster and split their clients' data. So clear evidence
+//! prevents startup on a new data directory. Weaker hints, and existing directories, cause only a warning.
 
 use std::net::IpAddr;
 
@@ -14,13 +14,15 @@ const ZOOKEEPER: &str = "zookeeper.connect";
 /// Settings that are above 1 only if there are several brokers.
 const REPLICA_COUNTS: [&str; 2] = ["default.replication.factor", "min.insync.replicas"];
 
-/// Those addresses of a host name that belong to this machine.
+/// Resolves a host name to those of its addresses that belong to this machine.
 pub(super) type LocalAddresses<'a> = &'a dyn Fn(&str) -> Vec<IpAddr>;
 
-/// Why a new broker must not start alone with these settings.
-pub(super) fn refusal(settings: &Settings, node_id: i32, local: LocalAddresses<'_>) -> Option<String> {
+/// Returns why a new broker must not start standalone with these settings, if so.
+pub(super) fn startup_error(settings: &Settings, node_id: i32, local: LocalAddresses<'_>) -> Option<String> {
     let (name, evidence) = match (&settings.list(VOTERS)[..], &settings.list(BOOTSTRAP)[..]) {
-        ([voter, ..], _) if !is(voter, node_id) => (VOTERS, format!("names only {voter}, and this is node {node_id}")),
+        ([voter, ..], _) if !has_id(voter, node_id) => {
+            (VOTERS, format!("names only {voter}, and this is node {node_id}"))
+        }
         ([], [server, ..]) if is_another_node(settings, node_id, &server.parse().ok()?, local) => {
             (BOOTSTRAP, format!("names only {server}, which is another node"))
         }
@@ -35,11 +37,12 @@ pub(super) fn refusal(settings: &Settings, node_id: i32, local: LocalAddresses<'
     ))
 }
 
-/// Kafka's own file has this node as the only entry, so the address has to be compared with where this node would listen.
+/// Kafka's sample configuration lists the node itself as the only entry, so compare the address with this node's
+/// listeners.
 fn is_another_node(settings: &Settings, node_id: i32, server: &HostPort, local: LocalAddresses<'_>) -> bool {
     let (here, advertised) = (local(&server.host), addresses(&settings.list("advertised.listeners")));
     let is_this_machine = !here.is_empty() || advertised.iter().any(|own| own.host == server.host);
-    // The first node keeps working if only the ports of its listeners were changed.
+    // Node 0 or 1 must still start if only its listener ports were changed.
     if is_this_machine && node_id <= 1 {
         return false;
     }
@@ -61,7 +64,8 @@ fn addresses(listeners: &[String]) -> Vec<HostPort> {
     listeners.iter().filter_map(address).collect()
 }
 
-/// Kafka's old files for a single broker have one ZooKeeper and the id 0 or 1.
+/// Evidence that other brokers share the ZooKeeper. Kafka's old single-broker samples have one ZooKeeper and broker id
+/// 0 or 1.
 fn shared_zookeeper(settings: &Settings, node_id: i32) -> Option<String> {
     let zookeepers = settings.text(ZOOKEEPER).filter(|text| !text.is_empty())?;
     let evidence = match REPLICA_COUNTS.into_iter().find(|name| settings.int(name) > 1) {
@@ -74,7 +78,7 @@ fn shared_zookeeper(settings: &Settings, node_id: i32) -> Option<String> {
     ))
 }
 
-/// Sentences for what may mean that there are other nodes.
+/// Warnings about settings that suggest a multi-broker cluster.
 pub(super) fn warnings(settings: &Settings, node_id: i32) -> Vec<String> {
     let roles = settings.list("process.roles");
     let voters = settings.list(VOTERS);
@@ -90,7 +94,7 @@ pub(super) fn warnings(settings: &Settings, node_id: i32) -> Vec<String> {
         ),
         (
             VOTERS,
-            !voters.is_empty() && !voters.iter().any(|voter| is(voter, node_id)),
+            !voters.is_empty() && !voters.iter().any(|voter| has_id(voter, node_id)),
         ),
         (ZOOKEEPER, zookeepers.contains(',')),
     ];
@@ -103,18 +107,17 @@ pub(super) fn warnings(settings: &Settings, node_id: i32) -> Vec<String> {
         )
     });
     let hints = hints.into_iter().filter(|(_, is_given)| *is_given);
-    let sentence = |(name, _)| {
+    let warning = |(name, _)| {
         format!(
             "{}: {name} suggests a cluster of several brokers, but this broker forms its own cluster. Do not start a second one for \
              the same clients",
             settings.origin(name)
         )
     };
-    hints.map(sentence).chain(too_many).collect()
+    hints.map(warning).chain(too_many).collect()
 }
 
-/// Whether an entry of the voters is the node of this id.
-fn is(voter: &str, node_id: i32) -> bool {
+fn has_id(voter: &str, node_id: i32) -> bool {
     let id = voter.split_once('@').map(|(id, _)| id.parse());
     id == Some(Ok(node_id))
 }

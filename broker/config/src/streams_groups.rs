@@ -1,4 +1,4 @@
-//! The properties `group.streams.*`, and what they ask of each other.
+//! Reads and cross-validates the `group.streams.*` properties.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,6 @@ use super::error::conflict;
 use super::settings::{Origin, Settings};
 use weir_coordinator::group::{Family, StreamsConfig};
 
-/// What the broker of this id has for streams groups.
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<StreamsConfig, ConfigError> {
     let timing = timing(settings, Family::Streams, node_id)?;
     let [name, max] = [
@@ -43,7 +42,7 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<StreamsConfig, C
     })
 }
 
-/// Checks a group's list of tags, which must not be empty or repeated.
+/// Rejects empty or duplicate tags in a group's rack-aware assignment tags.
 pub(super) fn check_tags(name: &str, text: &str, origin: &Origin) -> Result<(), ConfigError> {
     if name != "streams.rack.aware.assignment.tags" || text.trim().is_empty() {
         return Ok(());

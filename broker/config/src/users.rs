@@ -1,4 +1,4 @@
-//! Stored users, the first of them, and delegation tokens.
+//! Settings for stored credentials, initial users and delegation tokens.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,12 +10,11 @@ use security::sasl::token_hmac;
 use super::error::conflict;
 use super::{ConfigError, Settings, hint};
 
-/// The setting with the users that a new cluster gets beside the admin user.
+/// The setting that lists the users created in a new cluster, in addition to the admin user.
 pub const INITIAL_USERS: &str = "weir.initial.users";
-/// Each costs two key derivations at the first start, and all go into one metadata batch.
+/// Each initial user costs two key derivations at the first start, and all go into one metadata batch.
 pub const MAX_INITIAL_USERS: usize = 1000;
 
-/// Stored users, the first of them, and delegation tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsersConfig {
     /// `weir.admin.user`.
@@ -32,7 +31,7 @@ pub struct UsersConfig {
     pub token_check_interval_ms: u64,
 }
 
-/// How delegation tokens are made.
+/// Delegation token settings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TokenConfig {
     secret_key: String,
@@ -65,7 +64,7 @@ impl UsersConfig {
         })
     }
 
-    /// Whether a start that finds no users creates some.
+    /// Whether users are created at startup if none exist.
     pub fn creates_users(&self) -> bool {
         self.admin.is_some() || self.initial.iter().next().is_some()
     }

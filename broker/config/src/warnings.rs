@@ -1,4 +1,4 @@
-//! The warnings about what was set at start and has no effect: one for each reason and place.
+//! Startup warnings about settings that have no effect.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use super::topic::SYNONYMS;
 use super::typing_error::typing_error;
 use super::{Value, secured};
 
-/// A sentence for each reason why something that was set has no effect, and each file, or other place, that sets it.
-pub(super) fn without_effect(settings: &Settings) -> Vec<String> {
+/// Returns one warning per combination of reason and source.
+pub(super) fn ignored_settings(settings: &Settings) -> Vec<String> {
     let mut groups: BTreeMap<(String, &str), Vec<(&Origin, &str)>> = BTreeMap::new();
     for (name, value, origin) in settings.set_at_start() {
         if let Some(reason) = reason(settings, name, value) {
-            groups.entry((place(origin), reason)).or_default().push((origin, name));
+            groups.entry((label(origin), reason)).or_default().push((origin, name));
         }
     }
     let mut groups: Vec<_> = groups.into_iter().collect();
@@ -23,26 +23,26 @@ pub(super) fn without_effect(settings: &Settings) -> Vec<String> {
     groups.sort_by(|(_, one), (_, other)| one.cmp(other));
     groups
         .iter()
-        .map(|((place, reason), names)| sentence(place, reason, names))
+        .map(|((source, reason), names)| format_warning(source, reason, names))
         .collect()
 }
 
 fn reason(settings: &Settings, name: &str, value: &Value) -> Option<&'static str> {
-    // A wrong value is none.
+    // An invalid value is stored as `Null`.
     let differs = |property: &Property| *value == Value::Null || *value != property.default_value();
     match properties::find_broker_name(name) {
         Some(BrokerName::Property(property)) if !differs(property) => None,
         Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => match property.class {
             Class::Ignored(reason) => Some(reason.text()),
             Class::Refused(_) => None,
-            Class::Served => secured::unused(settings, name),
+            Class::Served => secured::unused_reason(settings, name),
         },
         Some(BrokerName::OfPlugin(reason)) => Some(reason.text()),
         None => Some(Reason::Unknown.text()),
     }
 }
 
-fn place(origin: &Origin) -> String {
+fn label(origin: &Origin) -> String {
     match origin {
         Origin::File { name, .. } => name.clone(),
         Origin::Environment(_) => "environment".to_owned(),
@@ -50,9 +50,9 @@ fn place(origin: &Origin) -> String {
     }
 }
 
-fn sentence(place: &str, text: &str, names: &[(&Origin, &str)]) -> String {
+fn format_warning(source: &str, text: &str, names: &[(&Origin, &str)]) -> String {
     if let [(origin, name)] = names {
-        let note = note(origin, name).map_or(String::new(), |note| format!(" ({note})"));
+        let note = suggestion(origin, name).map_or(String::new(), |note| format!(" ({note})"));
         return format!("{origin}: {name}{note} has no effect: {text}");
     }
     let each = |(origin, name): &(&Origin, &str)| {
@@ -60,7 +60,7 @@ fn sentence(place: &str, text: &str, names: &[(&Origin, &str)]) -> String {
             Origin::File { line, .. } => Some(format!("line {line}")),
             _ => None,
         };
-        let notes: Vec<String> = line.into_iter().chain(note(origin, name)).collect();
+        let notes: Vec<String> = line.into_iter().chain(suggestion(origin, name)).collect();
         let shown = match origin {
             Origin::Environment(variable) => variable,
             _ => *name,
@@ -71,11 +71,11 @@ fn sentence(place: &str, text: &str, names: &[(&Origin, &str)]) -> String {
         }
     };
     let names: Vec<String> = names.iter().map(each).collect();
-    format!("{place}: each of {} has no effect: {text}", names.join(", "))
+    format!("{source}: each of {} has no effect: {text}", names.join(", "))
 }
 
-/// What else can be said of an unknown name.
-fn note(origin: &Origin, name: &str) -> Option<String> {
+/// A suggestion for an unknown property name.
+fn suggestion(origin: &Origin, name: &str) -> Option<String> {
     if properties::find_broker_name(name).is_some() {
         return None;
     }

@@ -1,7 +1,7 @@
-//! Record batches from producers, and the codecs below them.
+//! Fuzzes produced record batches and the compression codecs.
 //!
-//! Checked: a batch that is accepted is read back, with as many records as it says, their offsets one after the other; bytes
-//! that are decompressed never exceed the limit given.
+//! Checks that an accepted batch reads back with its declared record count and consecutive offsets, and that
+//! decompression never exceeds its limit.
 
 use bytes::Bytes;
 use storage::compression::{Codec, compress, decompress};
@@ -13,39 +13,38 @@ use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};
 
 const NOW_MS: i64 = 1_700_000_000_000;
-/// What records may decompress to.
 const MAX_DECOMPRESSED: usize = 1 << 16;
-/// Where the length and the CRC of a batch stand, and from where on the CRC counts.
+/// Position of the length field in a batch header.
 const LENGTH: std::ops::Range<usize> = 8..12;
 const CRC: std::ops::Range<usize> = 17..21;
-const COVERED: usize = 21;
+const CRC_COVERS_FROM: usize = 21;
 
 /// Runs an input.
 pub fn run(input: &[u8]) {
     let mut choices = Choices::new(input);
     match choices.below(8) {
-        0 => codec(&mut choices),
+        0 => fuzz_codec(&mut choices),
         1 => validate(&mut choices, |choices| choices.rest().to_vec()),
-        2 => validate(&mut choices, framed),
-        _ => validate(&mut choices, damaged),
+        2 => validate(&mut choices, header_with_garbage),
+        _ => validate(&mut choices, mutated_batch),
     }
 }
 
-/// Makes length and CRC what they should be.
+/// Recomputes a batch's length and CRC.
 pub fn mend(batch: &mut [u8]) {
     if batch.len() < HEADER_LEN {
         return;
     }
     let length = (batch.len() - LENGTH.end) as i32;
     batch[LENGTH].copy_from_slice(&length.to_be_bytes());
-    let crc = crc32c::crc32c(&batch[COVERED..]);
+    let crc = crc32c::crc32c(&batch[CRC_COVERS_FROM..]);
     batch[CRC].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// A codec's own input.
-fn codec(choices: &mut Choices<'_>) {
-    let codec = choices.one(&Codec::ALL);
-    let limit = choices.one(&[0, 1, 100, MAX_DECOMPRESSED]);
+/// Feeds raw or mutated data directly to a decompressor.
+fn fuzz_codec(choices: &mut Choices<'_>) {
+    let codec = choices.pick(&Codec::ALL);
+    let limit = choices.pick(&[0, 1, 100, MAX_DECOMPRESSED]);
     let input = match choices.percent(50) {
         true => choices.rest().to_vec(),
         false => {
@@ -65,10 +64,10 @@ fn codec(choices: &mut Choices<'_>) {
     }
 }
 
-/// A header that says what it should, before any bytes.
-fn framed(choices: &mut Choices<'_>) -> Vec<u8> {
-    let codec = choices.one(&Codec::ALL);
-    let count = choices.one(&[1, 1, 2, 5, 1_000, i32::MAX, 0, -1]);
+/// A valid batch header followed by arbitrary bytes.
+fn header_with_garbage(choices: &mut Choices<'_>) -> Vec<u8> {
+    let codec = choices.pick(&Codec::ALL);
+    let count = choices.pick(&[1, 1, 2, 5, 1_000, i32::MAX, 0, -1]);
     let records = choices.rest();
     let mut batch = BatchBuilder::new(codec);
     let mut bytes = batch.push(NOW_MS, None, None, &[]).build().to_vec();
@@ -80,12 +79,16 @@ fn framed(choices: &mut Choices<'_>) -> Vec<u8> {
     bytes
 }
 
-/// A valid batch with damage in its bytes, its header or its records.
-fn damaged(choices: &mut Choices<'_>) -> Vec<u8> {
-    let codec = choices.one(&Codec::ALL);
+/// A valid batch with mutations in its header or records.
+fn mutated_batch(choices: &mut Choices<'_>) -> Vec<u8> {
+    let codec = choices.pick(&Codec::ALL);
     let mut batch = BatchBuilder::new(codec);
     if choices.percent(30) {
-        batch = batch.producer(choices.number(), choices.one(&EDGES) as i16, choices.one(&EDGES) as i32);
+        batch = batch.producer(
+            choices.number(),
+            choices.pick(&EDGES) as i16,
+            choices.pick(&EDGES) as i32,
+        );
     }
     match choices.below(16) {
         0 => batch = batch.transactional(),
@@ -96,7 +99,7 @@ fn damaged(choices: &mut Choices<'_>) -> Vec<u8> {
     for _ in 0..choices.below(12) {
         let time = match choices.percent(80) {
             true => NOW_MS + choices.below(1_000) as i64,
-            false => choices.one(&EDGES),
+            false => choices.pick(&EDGES),
         };
         let key = choices.percent(50).then(|| choices.bytes(12));
         let value = choices.percent(80).then(|| choices.bytes(120));
@@ -118,13 +121,13 @@ fn damaged(choices: &mut Choices<'_>) -> Vec<u8> {
 }
 
 fn validate(choices: &mut Choices<'_>, make: impl FnOnce(&mut Choices<'_>) -> Vec<u8>) {
-    let kind = choices.one(&Codec::ALL);
+    let kind = choices.pick(&Codec::ALL);
     let rules = ProduceRules {
-        max_message_bytes: choices.one(&[1 << 20, 200, 0]),
+        max_message_bytes: choices.pick(&[1 << 20, 200, 0]),
         segment_bytes: 1 << 20,
-        timestamp_type: choices.one(&[TimestampType::CreateTime, TimestampType::LogAppendTime]),
-        before_max_ms: choices.one(&[i64::MAX, 1_000]),
-        after_max_ms: choices.one(&[i64::MAX, 1_000]),
+        timestamp_type: choices.pick(&[TimestampType::CreateTime, TimestampType::LogAppendTime]),
+        before_max_ms: choices.pick(&[i64::MAX, 1_000]),
+        after_max_ms: choices.pick(&[i64::MAX, 1_000]),
         compression: match choices.percent(60) {
             true => TopicCompression::Producer,
             false => TopicCompression::Codec { kind, level: None },
@@ -134,21 +137,25 @@ fn validate(choices: &mut Choices<'_>, make: impl FnOnce(&mut Choices<'_>) -> Ve
         max_decompressed_bytes: MAX_DECOMPRESSED,
     };
     let bytes = Bytes::from(make(choices));
-    // As a reader meets them: without having been checked.
-    read(&bytes);
+    // Also read the batch without validation, as a log reader would.
+    count_records(&bytes);
     match validate_produced(&bytes, &rules, NOW_MS) {
         Err(error) => assert!(!error.to_string().is_empty()),
         Ok(batch) => {
             let header = BatchHeader::parse(&batch.bytes).expect("an accepted batch has a header");
             assert_eq!(header, batch.header);
             assert_eq!(header.size(), batch.bytes.len());
-            assert_eq!(read(&batch.bytes), Some(header.record_count as usize), "{header:?}");
+            assert_eq!(
+                count_records(&batch.bytes),
+                Some(header.record_count as usize),
+                "{header:?}"
+            );
         }
     }
 }
 
-/// How many records are read, if all can be.
-fn read(bytes: &Bytes) -> Option<usize> {
+/// The number of records, or `None` if any is unreadable.
+fn count_records(bytes: &Bytes) -> Option<usize> {
     let header = BatchHeader::parse(bytes).ok()?;
     if header.size() > bytes.len() {
         return None;

@@ -1,6 +1,6 @@
-//! Decisions drawn from an input.
+//! Derives random choices from a fuzz input.
 
-/// The bytes of an input, each a decision; after its end, numbers that follow from it.
+/// Yields the input's bytes as choices, followed by pseudo-random bytes seeded from the input.
 #[derive(Debug)]
 pub struct Choices<'a> {
     left: &'a [u8],
@@ -8,7 +8,6 @@ pub struct Choices<'a> {
 }
 
 impl<'a> Choices<'a> {
-    /// The decisions of an input.
     pub fn new(input: &'a [u8]) -> Self {
         let hash = (input.iter()).fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -19,12 +18,11 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// Whether the input itself is used up.
+    /// Whether all input bytes have been consumed.
     pub fn is_over(&self) -> bool {
         self.left.is_empty()
     }
 
-    /// Any byte.
     pub fn byte(&mut self) -> u8 {
         match self.left.split_first() {
             Some((byte, left)) => {
@@ -40,12 +38,11 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// Any number.
     pub fn number(&mut self) -> i64 {
         i64::from_be_bytes(std::array::from_fn(|_| self.byte()))
     }
 
-    /// A number below `end`, which is not 0.
+    /// A number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: usize) -> usize {
         let number = match end {
             0..=0x100 => usize::from(self.byte()),
@@ -55,22 +52,22 @@ impl<'a> Choices<'a> {
         number % end.max(1)
     }
 
-    /// True so often.
+    /// Returns true with the given probability.
     pub fn percent(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 
-    /// One of these, of which there is one at least.
-    pub fn one<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())]
+    /// Picks an element of a non-empty slice.
+    pub fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len())]
     }
 
-    /// Up to `most` bytes.
-    pub fn bytes(&mut self, most: usize) -> Vec<u8> {
-        (0..self.below(most + 1)).map(|_| self.byte()).collect()
+    /// Up to `max_len` bytes.
+    pub fn bytes(&mut self, max_len: usize) -> Vec<u8> {
+        (0..self.below(max_len + 1)).map(|_| self.byte()).collect()
     }
 
-    /// What is left of the input.
+    /// Takes the rest of the input.
     pub fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.left)
     }

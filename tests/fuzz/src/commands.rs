@@ -1,7 +1,7 @@
-//! Commands of Redis' protocol, as they arrive in pieces.
+//! Fuzzes the Redis protocol parser with fragmented input.
 //!
-//! Checked: however the bytes are cut, the same commands are found, and the same error; what the parser expects, and so has
-//! room made for, is in proportion to what was said.
+//! Checks that any fragmentation yields the same commands and the same error, and that the buffer space the parser
+//! requests is bounded.
 
 use broker::doors::redis::parse::{MAX_BYTES, MAX_WORDS, Malformed, Parser};
 use bytes::{Bytes, BytesMut};
@@ -29,7 +29,7 @@ pub fn run(input: &[u8]) {
     let mut choices = Choices::new(input);
     let mut bytes = Vec::new();
     for _ in 0..choices.below(6) {
-        let words: Vec<_> = (0..choices.below(5)).map(|_| choices.one(&WORDS)).collect();
+        let words: Vec<_> = (0..choices.below(5)).map(|_| choices.pick(&WORDS)).collect();
         bytes.extend(format!("*{}\r\n", words.len()).bytes());
         for word in words {
             bytes.extend(format!("${}\r\n{word}\r\n", word.len()).bytes());

@@ -1,7 +1,7 @@
-//! A connection's bytes: frames, and the headers in them.
+//! Fuzzes a connection's framing and request headers.
 //!
-//! Checked: whatever the pieces in which the bytes arrive, the frames are those that a plain cut gives, up to the first one
-//! that is not accepted; a header that decodes is of an API that is served.
+//! Checks that any fragmentation yields the same frames as a reference parser, up to the first rejected frame, and that
+//! a decoded header names a supported API.
 
 use std::io;
 use std::pin::Pin;
@@ -32,12 +32,12 @@ pub fn run(input: &[u8]) {
     if choices.percent(30) {
         mutate(&mut choices, &mut bytes, 3);
     }
-    let (expected, is_refused) = cut(&bytes);
-    let mut pieces = Pieces {
+    let (expected, is_refused) = split_frames(&bytes);
+    let mut pieces = ChunkedReader {
         left: bytes.into(),
         choices: &mut choices,
     };
-    let (frames, was_refused) = arrive(&mut pieces);
+    let (frames, was_refused) = read_frames(&mut pieces);
     assert_eq!((frames.len(), was_refused), (expected.len(), is_refused));
     assert!(frames == expected, "the frames are not those that were sent");
     frames.into_iter().for_each(decode);
@@ -48,13 +48,13 @@ fn frame(choices: &mut Choices<'_>) -> Vec<u8> {
     match choices.below(8) {
         0 => frame = choices.bytes(60),
         plan => {
-            let api = choices.one(&APIS);
+            let api = choices.pick(&APIS);
             let version = match plan {
-                1 => choices.one(&EDGES) as i16,
+                1 => choices.pick(&EDGES) as i16,
                 _ => api.min + choices.below((api.max - api.min) as usize + 1) as i16,
             };
             let key = match plan {
-                2 => choices.one(&EDGES) as i16,
+                2 => choices.pick(&EDGES) as i16,
                 _ => api.key,
             };
             frame.extend(key.to_be_bytes());
@@ -83,9 +83,9 @@ fn frame(choices: &mut Choices<'_>) -> Vec<u8> {
     }
     let mut size = frame.len();
     match choices.below(128) {
-        0..4 => size = choices.one(&EDGES) as usize,
+        0..4 => size = choices.pick(&EDGES) as usize,
         4..8 => size = choices.below(MAX_FRAME + 10),
-        // Large ones take another way: they are filled up.
+        // Large frames take a different code path, so pad this frame to its declared size.
         8 => {
             size = choices.below(MAX_FRAME + 10);
             frame.resize(size, 7);
@@ -95,8 +95,8 @@ fn frame(choices: &mut Choices<'_>) -> Vec<u8> {
     [&(size as i32).to_be_bytes()[..], &frame].concat()
 }
 
-/// The frames that bytes hold, and whether the one after them is refused.
-fn cut(bytes: &[u8]) -> (Vec<Bytes>, bool) {
+/// The reference parser. Returns the complete frames, and whether the next frame is rejected.
+fn split_frames(bytes: &[u8]) -> (Vec<Bytes>, bool) {
     let mut frames = Vec::new();
     let mut left = bytes;
     while let Some((size, rest)) = left.split_first_chunk() {
@@ -117,8 +117,8 @@ fn cut(bytes: &[u8]) -> (Vec<Bytes>, bool) {
     (frames, false)
 }
 
-/// Reads until the bytes are over, as a connection does.
-fn arrive(pieces: &mut Pieces<'_, '_>) -> (Vec<Bytes>, bool) {
+/// Reads frames until the end of the input, as a connection does.
+fn read_frames(pieces: &mut ChunkedReader<'_, '_>) -> (Vec<Bytes>, bool) {
     let mut reader = FrameReader::new(MAX_FRAME, MAX_REQUEST);
     let mut frames = Vec::new();
     let mut cx = Context::from_waker(Waker::noop());
@@ -159,7 +159,7 @@ fn decode(mut frame: Bytes) {
         Ok(header) => {
             assert!(header.api.serves(header.api_version) || header.api.is(ApiKey::ApiVersions));
             if header.api.is(ApiKey::Produce) {
-                // What it decodes to is a part of the frame.
+                // The decoded records must fit within the frame.
                 let total = frame.len();
                 if let Ok(body) = produce::decode(&frame, header.api_version) {
                     let partitions = body.topics.iter().flat_map(|topic| &topic.partitions);
@@ -171,22 +171,22 @@ fn decode(mut frame: Bytes) {
     }
 }
 
-/// Gives bytes piece by piece.
-struct Pieces<'c, 'a> {
+/// Returns its bytes in randomly sized chunks.
+struct ChunkedReader<'c, 'a> {
     left: Bytes,
     choices: &'c mut Choices<'a>,
 }
 
-impl AsyncRead for Pieces<'_, '_> {
+impl AsyncRead for ChunkedReader<'_, '_> {
     fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        let most = match this.choices.below(8) {
+        let max_len = match this.choices.below(8) {
             0 => 1,
             1 => 4,
             2 => this.choices.below(100),
             _ => usize::MAX,
         };
-        let len = most.max(1).min(buf.remaining()).min(this.left.len());
+        let len = max_len.max(1).min(buf.remaining()).min(this.left.len());
         buf.put_slice(&this.left.split_to(len));
         Poll::Ready(Ok(()))
     }

@@ -1,4 +1,4 @@
-//! What was run before a panic, where one run depends on those before it: written to a file, for the replay.
+//! For stateful targets, saves the inputs that led to a panic to a file, for replay.
 
 use std::path::PathBuf;
 use std::sync::Once;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 static INPUTS: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 static HOOK: Once = Once::new();
 
-/// A new state: nothing before it matters.
+/// Clears the history when the target's state is reset.
 pub fn begin() {
     HOOK.call_once(|| {
         let next = std::panic::take_hook();
@@ -20,12 +20,12 @@ pub fn begin() {
     INPUTS.lock().clear();
 }
 
-/// An input that is about to run.
+/// Records an input that is about to run.
 pub fn push(input: &[u8]) {
     INPUTS.lock().push(input.to_vec());
 }
 
-/// Reads what a panic has left.
+/// Parses a history file into its inputs.
 pub fn read(bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut inputs = Vec::new();
     let mut left = bytes;

@@ -1,17 +1,17 @@
-//! What hostile bytes are fed to, for libFuzzer (`fuzz_targets/`) and for the replay of the corpora (`cargo test`).
+//! The bodies of the fuzz targets, shared by libFuzzer (`fuzz_targets/`) and the corpus replay (`cargo test`).
 //!
-//! | target | what reads the bytes | what is checked besides that nothing panics |
+//! | Target | Code under test | Checks besides the absence of panics |
 //! |---|---|---|
-//! | [`frames`] | the connection's framing, request headers | frames are those of a plain reference, whatever the pieces |
-//! | [`requests`] | every API at every version, on a live node | every answer decodes by Kafka's schema; every request is answered |
-//! | [`batches`] | checks of produced batches, records, codecs | what is accepted reads back; limits of decompression hold |
-//! | [`rows`] | rows, changes, conditions, orders, indexes and cursors of tables | what is written reads the same; indexes and merges do what plain ones do |
-//! | [`commands`] | commands of Redis' protocol | the same commands are found, whatever the pieces |
-//! | [`peers`] | what nodes of a cluster tell each other | it is written as it was read |
-//! | [`files`] | every file that a start reads | a start, or an error that says what; what is served reads |
+//! | [`frames`] | Framing, request headers | Frames match a reference parser for any chunking |
+//! | [`requests`] | Every API version, on a live node | Every request gets a schema-valid response |
+//! | [`batches`] | Batch validation, records, codecs | Accepted batches read back; decompression limits hold |
+//! | [`rows`] | Table rows, queries, indexes, cursors | Round trips; indexes and merges match a reference |
+//! | [`commands`] | The Redis protocol parser | The same commands for any chunking |
+//! | [`peers`] | Messages between nodes | Round trips |
+//! | [`files`] | Every file read at startup | Starts or reports a clear error; served data is readable |
 //!
-//! An input is not the bytes themselves but the [`choices`] by which something valid is built and then mutated, so that few
-//! inputs stop at the first check. `fuzz_bodies` never looks at a clock or at randomness of its own.
+//! A fuzz input is a sequence of [`choices`] that build valid data and then mutate it, so few inputs fail the first
+//! check. This crate uses no real clock and no randomness of its own.
 
 #![forbid(unsafe_code)]
 

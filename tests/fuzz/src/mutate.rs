@@ -1,8 +1,8 @@
-//! Damage to bytes that were valid.
+//! Random mutations of valid bytes.
 
 use crate::choices::Choices;
 
-/// Numbers at which arithmetic goes wrong.
+/// Boundary values that provoke overflows.
 pub const EDGES: [i64; 16] = [
     0,
     1,
@@ -22,17 +22,17 @@ pub const EDGES: [i64; 16] = [
     i64::MIN,
 ];
 
-/// The longest that bytes grow.
+/// Mutations stop growing a buffer at this length.
 const MAX_LEN: usize = 1 << 16;
 
-/// Changes the bytes in up to `most` places.
-pub fn mutate(choices: &mut Choices<'_>, bytes: &mut Vec<u8>, most: usize) {
-    for _ in 0..choices.below(most + 1) {
-        once(choices, bytes);
+/// Applies up to `max_count` mutations.
+pub fn mutate(choices: &mut Choices<'_>, bytes: &mut Vec<u8>, max_count: usize) {
+    for _ in 0..choices.below(max_count + 1) {
+        mutate_once(choices, bytes);
     }
 }
 
-fn once(choices: &mut Choices<'_>, bytes: &mut Vec<u8>) {
+fn mutate_once(choices: &mut Choices<'_>, bytes: &mut Vec<u8>) {
     let len = bytes.len();
     if len == 0 {
         bytes.extend(choices.bytes(16));
@@ -56,9 +56,9 @@ fn once(choices: &mut Choices<'_>, bytes: &mut Vec<u8>) {
             let again = bytes[at..end].to_vec();
             bytes.splice(at..at, again);
         }
-        6 => put(bytes, at, &(choices.one(&EDGES) as i16).to_be_bytes()),
-        7 => put(bytes, at, &(choices.one(&EDGES) as i32).to_be_bytes()),
-        _ => put(bytes, at, &choices.one(&EDGES).to_be_bytes()),
+        6 => put(bytes, at, &(choices.pick(&EDGES) as i16).to_be_bytes()),
+        7 => put(bytes, at, &(choices.pick(&EDGES) as i32).to_be_bytes()),
+        _ => put(bytes, at, &choices.pick(&EDGES).to_be_bytes()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A node over a simulated disk and a clock of its own.
+//! A node with a simulated disk and clock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -12,7 +12,6 @@ use broker::config::{Assignment, BrokerConfig, Origin, Settings};
 use storage::disk::SimulatedDisk;
 use uuid::Uuid;
 
-/// Where the data is.
 pub(crate) const DATA_DIR: &str = "/data";
 const START_MS: i64 = 1_700_000_000_000;
 const NODE_ID: i32 = 1;
@@ -29,12 +28,11 @@ const PROPERTIES: [(&str, &str); 9] = [
     ("group.max.size", "8"),
 ];
 
-/// Time as the input wants it.
+/// A clock that the fuzz input advances.
 #[derive(Debug, Default)]
 pub(crate) struct FuzzClock(AtomicU64);
 
 impl FuzzClock {
-    /// Lets time pass.
     pub(crate) fn advance(&self, ms: u64) {
         self.0.fetch_add(ms, Ordering::Relaxed);
     }
@@ -64,7 +62,7 @@ pub(crate) fn config() -> Arc<BrokerConfig> {
     CONFIG.clone()
 }
 
-/// As configured, but that segments and the distance of index entries are small: there are many files soon.
+/// Overrides the segment size and index interval with tiny values, to create many files quickly.
 struct SmallSegments(ConfiguredTopics);
 
 impl TopicSettings for SmallSegments {

@@ -1,6 +1,7 @@
-//! What nodes of a cluster tell each other: frames, and what files of a replica are offered.
+//! Fuzzes the frames between nodes, and the manifests of replica file transfers.
 //!
-//! Checked: what is read is written as it was read, and nothing is made room for that did not come.
+//! Checks that decoded messages re-encode to the same bytes, and that no memory is allocated for data that has not
+//! arrived.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use node::peers::{Frame, Manifest};
@@ -8,9 +9,9 @@ use node::peers::{Frame, Manifest};
 use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};
 
-/// Bytes of a batch that an entry names.
+/// Maximum size of a Raft entry's batch.
 const MAX_BATCH: usize = 64;
-/// Types of frames that are tried: more than there are.
+/// The number of frame types to try, including invalid types.
 const KINDS: usize = 10;
 
 /// Runs one input.
@@ -18,7 +19,7 @@ pub fn run(input: &[u8]) {
     read(input);
 }
 
-/// Runs one input; the type of its frame, if that was taken for one.
+/// Runs one input, and returns the frame type if a frame was decoded.
 pub fn read(input: &[u8]) -> Option<u8> {
     let mut choices = Choices::new(input);
     if choices.percent(75) {
@@ -37,7 +38,7 @@ fn frame(choices: &mut Choices<'_>) -> Option<u8> {
         1 => message(choices, &mut head, &mut batches),
         2 => {
             head.put_i32(number(choices) as i32);
-            // Those in sync, and those that cannot be spared.
+            // Two node lists: the in-sync replicas, and the nodes that are not safe to stop.
             for _ in 0..2 {
                 let nodes = choices.below(4);
                 head.put_u8(nodes as u8);
@@ -55,24 +56,24 @@ fn frame(choices: &mut Choices<'_>) -> Option<u8> {
     bytes.put_u8(kind);
     bytes.put_u32(head.len() as u32);
     bytes.put_slice(&head);
-    // Seldom a wrong one: behind it nothing would be reached.
+    // Corrupt the CRC only rarely, because decoding stops there.
     bytes.put_u32(crc32c::crc32c(&head) ^ u32::from(choices.percent(3)));
     bytes.put_slice(&batches);
-    // What stands around the head, too.
+    // Also mutate the bytes outside the frame's head.
     let mut spoiled = bytes.clone();
     mutate(choices, &mut spoiled, 3);
     Frame::decode(spoiled.into());
     if let Frame::Raft(_, message) = Frame::decode(bytes.into())? {
         let mut written = BytesMut::new();
         assert!(message.encode(&mut written), "it came from a peer");
-        // But for the type and the flag behind it, which any number sets.
+        // Skip the type and the following flag, for which any nonzero byte means true.
         assert!(head.ends_with(&written[2..]));
         assert_eq!(message.batches.concat(), batches);
     }
     Some(kind)
 }
 
-/// A message of Raft's, with the batches that its entries name.
+/// Builds a Raft message and the batches of its entries.
 fn message(choices: &mut Choices<'_>, head: &mut Vec<u8>, batches: &mut Vec<u8>) {
     head.put_u8(1 + choices.below(11) as u8);
     head.put_u8(choices.below(2) as u8);
@@ -125,6 +126,6 @@ fn manifest(choices: &mut Choices<'_>) {
 fn number(choices: &mut Choices<'_>) -> i64 {
     match choices.percent(70) {
         true => choices.below(100) as i64,
-        false => choices.one(&EDGES),
+        false => choices.pick(&EDGES),
     }
 }

@@ -1,7 +1,7 @@
-//! What users of tables write: rows, changes of rows, conditions, orders, indexes, cursors.
+//! Fuzzes user input to tables: rows, merge patches, conditions, sort orders, indexes and cursors.
 //!
-//! Checked: a text that is read is written as one that is read the same; a row that meets a condition lies where an index is
-//! looked up for it; a merged change is what a plain merge of trees gives.
+//! Checks that parsed text round-trips, that an index lookup covers every row that matches its condition, and that
+//! merge patches agree with a reference implementation.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
@@ -13,9 +13,9 @@ use tables::WatchPlace;
 use crate::choices::Choices;
 use crate::mutate::mutate;
 
-/// Names and texts that are easily confused.
+/// Field names and strings that stress quoting and escaping.
 const TEXTS: [&str; 10] = ["a", "b", "", "a.b", "\"", "'", "\\", "\n", "\u{0}", "größe 𝄞"];
-/// Numbers around which they are stored in another way.
+/// Numbers at the boundaries between representations.
 const NUMBERS: [&str; 12] = [
     "0",
     "-0",
@@ -30,7 +30,7 @@ const NUMBERS: [&str; 12] = [
     "123456789012345678901234567890",
     "-1.5e-9",
 ];
-/// Pieces of conditions.
+/// Tokens of the condition syntax.
 const WORDS: [&str; 30] = [
     "a", "b", "\"a.b\"", "a.b", "=", "!=", "<", "<=", ">", ">=", "in", "(", ")", ",", "and", "or", "not", "is", "null",
     "has", "contains", "starts", "with", "'a'", "'it''s'", "1", "-2.5", "true", "$1", "desc",
@@ -56,22 +56,22 @@ pub fn run(input: &[u8]) {
     }
     let mut text = b"002f-41.7-1766553000123".to_vec();
     mutate(&mut choices, &mut text, 2);
-    reads_again::<WatchPlace>(&String::from_utf8_lossy(&text));
+    assert_round_trip::<WatchPlace>(&String::from_utf8_lossy(&text));
     let mut text = Cursor::behind(&[], Vec::new(), &choices.bytes(9))
         .to_string()
         .into_bytes();
     mutate(&mut choices, &mut text, 2);
-    reads_again::<Cursor>(&String::from_utf8_lossy(&text));
+    assert_round_trip::<Cursor>(&String::from_utf8_lossy(&text));
 }
 
-fn reads_again<T: FromStr<Err: Debug> + Display + PartialEq + Debug>(text: &str) {
+fn assert_round_trip<T: FromStr<Err: Debug> + Display + PartialEq + Debug>(text: &str) {
     if let Ok(read) = text.parse::<T>() {
         assert_eq!(read.to_string().parse::<T>().unwrap(), read, "{text}");
     }
 }
 
 fn words(choices: &mut Choices<'_>) -> String {
-    let words: Vec<_> = (0..choices.below(12)).map(|_| choices.one(&WORDS)).collect();
+    let words: Vec<_> = (0..choices.below(12)).map(|_| choices.pick(&WORDS)).collect();
     let mut text = words.join(" ").into_bytes();
     if choices.percent(30) {
         mutate(choices, &mut text, 2);
@@ -79,19 +79,19 @@ fn words(choices: &mut Choices<'_>) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// A condition: as a user might write it, or words in any order.
+/// Fuzzes a condition that is either well-formed or a random sequence of tokens.
 fn condition(choices: &mut Choices<'_>, row: &[u8]) {
     let text = match choices.percent(70) {
         true => {
             let test = |choices: &mut Choices<'_>| {
                 let (field, word) = (
-                    choices.one(&["a", "b"]),
-                    choices.one(&["=", "!=", "<", "<=", ">", ">=", "has"]),
+                    choices.pick(&["a", "b"]),
+                    choices.pick(&["=", "!=", "<", "<=", ">", ">=", "has"]),
                 );
-                let value = choices.one(&["1", "'a'", "'b'", "0.1", "true", "9007199254740993"]);
+                let value = choices.pick(&["1", "'a'", "'b'", "0.1", "true", "9007199254740993"]);
                 format!("{field} {word} {value}")
             };
-            [test(choices), test(choices)].join(choices.one(&[" and ", " or "]))
+            [test(choices), test(choices)].join(choices.pick(&[" and ", " or "]))
         }
         false => words(choices),
     };
@@ -122,7 +122,7 @@ fn merge(row: &[u8], change: &str) {
     let Ok(merged) = model::merge(row, change.as_bytes()) else {
         return;
     };
-    // Of a field that stands there twice the last one counts, here as well.
+    // For a duplicate field the last value wins, in `serde_json` too.
     let read = |json: &[u8]| serde_json::from_slice::<Value>(json);
     let (Ok(mut expected), Ok(merged)) = (read(row), read(&merged)) else {
         return;
@@ -131,7 +131,7 @@ fn merge(row: &[u8], change: &str) {
     assert_eq!(merged, expected, "{} with {change}", String::from_utf8_lossy(row));
 }
 
-/// RFC 7396, as it stands there.
+/// A literal implementation of RFC 7396 (JSON Merge Patch).
 fn merge_trees(target: &mut Value, change: &Value) {
     let Value::Object(change) = change else {
         *target = change.clone();
@@ -149,18 +149,18 @@ fn merge_trees(target: &mut Value, change: &Value) {
     }
 }
 
-fn object(choices: &mut Choices<'_>, deep: usize) -> Value {
-    let fields = (0..choices.below(5)).map(|_| (choices.one(&TEXTS).to_owned(), value(choices, deep)));
+fn object(choices: &mut Choices<'_>, depth: usize) -> Value {
+    let fields = (0..choices.below(5)).map(|_| (choices.pick(&TEXTS).to_owned(), value(choices, depth)));
     Value::Object(fields.collect())
 }
 
-fn value(choices: &mut Choices<'_>, deep: usize) -> Value {
+fn value(choices: &mut Choices<'_>, depth: usize) -> Value {
     match choices.below(7) {
         0 => Value::Null,
         1 => choices.percent(50).into(),
-        2 | 3 => serde_json::from_str(choices.one(&NUMBERS)).unwrap_or_default(),
+        2 | 3 => serde_json::from_str(choices.pick(&NUMBERS)).unwrap_or_default(),
         4 => (0..choices.below(4)).map(|_| value(choices, 0)).collect(),
-        5 if deep > 0 => object(choices, deep - 1),
-        _ => choices.one(&TEXTS).into(),
+        5 if depth > 0 => object(choices, depth - 1),
+        _ => choices.pick(&TEXTS).into(),
     }
 }

@@ -1,5 +1,5 @@
-//! Every input of the corpora runs again, and some thousand more that follow from numbers: `WEIR_FUZZ_INPUTS` says how many
-//! of each target (2,000). `WEIR_FUZZ_HISTORY` names a file that a panic of libFuzzer's has left, to be run alone.
+//! Replays every corpus input, plus `WEIR_FUZZ_INPUTS` (default 2,000) generated inputs per target. Set
+//! `WEIR_FUZZ_HISTORY` to replay only the history file of a libFuzzer panic.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ fn inputs() -> u64 {
     }
 }
 
-/// Bytes that follow from a number.
+/// Generates a pseudo-random input from a seed.
 fn input(number: u64) -> Vec<u8> {
     let mut state = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut byte = || {
@@ -79,7 +79,7 @@ fn files_replay() {
     replay("files", files::run);
 }
 
-/// Each version of each API is reached, too, by requests that make sense.
+/// Also checks that valid requests reach every version of every API.
 #[test]
 fn requests_replay() {
     if let Some(path) = std::env::var_os("WEIR_FUZZ_HISTORY") {
@@ -93,7 +93,7 @@ fn requests_replay() {
     let unreached: Vec<String> = APIS
         .iter()
         .flat_map(|api| (api.min..=api.max).map(move |version| (api, version)))
-        .filter(|(api, version)| counters::fates(api, *version).reached() == 0)
+        .filter(|(api, version)| counters::outcomes(api, *version).reached() == 0)
         .map(|(api, version)| format!("{} {version}", api.name))
         .collect();
     assert!(unreached.is_empty(), "never reached: {unreached:?}");

@@ -1,4 +1,4 @@
-//! Runs the simulation of a cluster over many seeds, several side by side, or shows what happens in one.
+//! Runs the cluster simulation for many seeds in parallel, or traces a single seed.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -11,7 +11,7 @@ use weir_tests::seeds::{cores, print_events, run_all};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Selects the one event that says that a log was restored from a write-ahead ring.
+/// Tracing filter for the event that is emitted when a log is restored from a write-ahead ring.
 const RESTORED_EVENTS: &str = "storage::log::recovery::from_ring=info";
 static RESTORED_LOGS: AtomicU64 = AtomicU64::new(0);
 
@@ -55,7 +55,7 @@ fn main() -> io::Result<ExitCode> {
         };
         let result = run(seed, options).map_err(|violation| {
             violations.fetch_add(1, Ordering::Relaxed);
-            // Nobody may read it any more; the exit code says it, too.
+            // Stdout may be closed. The exit code also reports the failure.
             _ = writeln!(io::stdout(), "{violation}\n");
         });
         result.ok()
@@ -74,7 +74,7 @@ fn main() -> io::Result<ExitCode> {
     }
 }
 
-/// The subscriber asks for a writer once per event.
+/// Counts events by counting writers: the tracing subscriber requests one writer per event.
 fn count_restored_logs() {
     let count = || {
         RESTORED_LOGS.fetch_add(1, Ordering::Relaxed);

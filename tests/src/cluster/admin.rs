@@ -1,4 +1,4 @@
-//! Who administers the cluster: nodes get their place, topics come and go, replicas move, records are deleted.
+//! Administrative actions: joining nodes, creating and deleting topics, reassigning partitions, deleting records.
 
 use std::sync::Arc;
 
@@ -18,33 +18,34 @@ use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 
 const CLUSTER: &str = "simulated-cluster";
-/// The topics that stay, and how many partitions each has.
+/// The permanent topics and their partition counts.
 pub(super) const TOPICS: [(&str, i32); 4] = [("a", 2), ("b", 1), (FRAGILE, 1), (CONSUMER_OFFSETS_TOPIC, 1)];
-/// The id of a run's first topic; the others that stay have the next ones.
+/// The permanent topics have consecutive ids, starting with this id.
 pub(super) const FIRST_TOPIC_ID: u128 = 100;
-/// This one keeps little: who was away for a while lacks files.
+/// A topic with short retention, so a replica that was offline falls behind the leader's log start.
 pub(super) const EXPIRING: &str = "b";
-/// This one is deleted and made anew.
-pub(super) const PASSING: &str = "c";
-/// Replicas of a partition that moves, at most.
-const REPLICAS: usize = 3;
-const START: &str = "a start needs no operator";
+/// A topic that is repeatedly deleted and recreated.
+pub(super) const TRANSIENT: &str = "c";
+/// Maximum size of a reassignment's target.
+const MAX_REPLICAS: usize = 3;
+const STARTS_UNATTENDED: &str = "a start needs no operator";
 
-/// Records that are to be deleted, until that is answered.
+/// A pending DeleteRecords request.
 pub(super) struct Deletion {
     node: i32,
-    life: u64,
+    incarnation: u64,
     partition: Arc<Partition>,
     offset: i64,
 }
 
 impl World {
     pub(super) fn start(&mut self, id: i32) -> Result<(), Broken> {
-        if self.member(id).is_up() || self.gone == Some(id) || self.down == Some(id) || self.defers_start(id) {
+        if self.member(id).is_up() || self.dead_node == Some(id) || self.held_down == Some(id) || self.defers_start(id)
+        {
             return Ok(());
         }
-        // A single broker has no place in a cluster.
-        if self.options.nodes > 1 && !self.member(id).is_settled() && !self.settle(id) {
+        // A standalone broker has no cluster to join.
+        if self.options.nodes > 1 && !self.member(id).is_formatted() && !self.join_cluster(id) {
             self.at(self.now + 100, Event::Start(id));
             return Ok(());
         }
@@ -52,40 +53,40 @@ impl World {
         for other in self.members.iter().filter_map(|member| member.node.as_ref()) {
             other.peers().leaders().forget_node(id);
         }
-        let refused_before = self.member(id).refusals();
+        let errors_before = self.member(id).disk_errors();
         let started = self.member_mut(id).start(CLUSTER);
-        self.say(|| format!("node {id} starts: {started:?}"));
-        let is_ill = self.member(id).is_ill || self.member(id).refusals() > refused_before;
+        self.trace(|| format!("node {id} starts: {started:?}"));
+        let has_disk_fault = self.member(id).has_disk_fault || self.member(id).disk_errors() > errors_before;
         match started {
             Ok(()) => {
                 self.report.outcome("starts");
                 if self.tiering.is_some() {
                     self.start_tiering(id);
-                    self.look_at_tiers(id)?;
+                    self.observe_tiers(id)?;
                 }
-                self.check_promises(id)
+                self.check_raft_invariants(id)
             }
-            Err(_) if is_ill => {
-                // Who runs it starts it again.
+            Err(_) if has_disk_fault => {
+                // The operator restarts the node.
                 self.report.outcome("starts that the disk refused");
                 self.member_mut(id).kill(false);
                 self.at(self.now + 300, Event::Start(id));
                 Ok(())
             }
-            Err(error) if self.weak == Some(id) && error.contains("weir cluster replace") => {
-                // Who runs it does as it says.
+            Err(error) if self.lossy_node == Some(id) && error.contains("weir cluster replace") => {
+                // The operator replaces the disk, as the error message advises.
                 self.report.outcome("disks replaced for their damaged metadata");
                 let mut random = Random::new(self.random.next());
                 self.member_mut(id).lose_disk(&mut random);
                 self.at(self.now + 300, Event::Start(id));
                 Ok(())
             }
-            Err(error) => Err(Broken::new(START, format!("node {id}: {error}"))),
+            Err(error) => Err(Broken::new(STARTS_UNATTENDED, format!("node {id}: {error}"))),
         }
     }
 
-    /// Gives a new node its place in the cluster. The first one founds it; the others ask the controller.
-    fn settle(&mut self, id: i32) -> bool {
+    /// Adds a new node to the cluster. Node 1 bootstraps it; the others ask the controller for admission.
+    fn join_cluster(&mut self, id: i32) -> bool {
         let founder = member_of(1, FOUNDER);
         let (lost, directory) = (self.member(id).lost_disks, self.member(id).directory());
         let own = match id {
@@ -98,15 +99,15 @@ impl World {
                     return false;
                 }
                 if lost > 0 && controller.refuses_to_give_up(id).is_none() {
-                    let is_of_before = |broker: &Broker| broker.directory.is_some_and(|known| known.id != directory);
-                    _ = controller.propose(|image| match image.broker(id).is_some_and(is_of_before) {
+                    let has_old_disk = |broker: &Broker| broker.directory.is_some_and(|known| known.id != directory);
+                    _ = controller.propose(|image| match image.broker(id).is_some_and(has_old_disk) {
                         true => give_up(image, id),
                         false => Decision::without_records(GivenUp::Unknown),
                     });
                 }
                 let admitted = controller.propose(|image| admit(image, id, directory));
                 let Ok(admitted) = admitted else { return false };
-                // The same answer comes again once that is committed.
+                // Retry later: the controller returns the same response after the record is committed.
                 if admitted.end.is_some() {
                     return false;
                 }
@@ -123,17 +124,17 @@ impl World {
             first: founder,
             own,
         };
-        self.member(id).settle(CLUSTER, place)
+        self.member(id).format_disk(CLUSTER, place)
     }
 
-    /// Who takes itself for the controller.
+    /// A running node that believes it is the controller.
     pub(super) fn controller(&self) -> Option<Arc<Node>> {
         let running = self.members.iter().filter(|member| member.paused_until <= self.now);
         let mut nodes = running.filter_map(|member| member.node.clone());
         nodes.rfind(|node| node.is_controller())
     }
 
-    /// Registers the brokers that are up, and makes the topics once all are there.
+    /// Registers the running brokers, and creates the topics after all initial brokers are registered.
     pub(super) fn administer(&mut self) {
         self.prepare_registrations();
         let Some(controller) = self.controller() else { return };
@@ -146,7 +147,7 @@ impl World {
         {
             let registration = Registration {
                 node_id: id,
-                incarnation_id: Uuid::from_u128(u128::from(self.member(id).life)),
+                incarnation_id: Uuid::from_u128(u128::from(self.member(id).incarnation)),
                 endpoints: vec![BrokerEndpoint {
                     name: "PLAINTEXT".to_owned(),
                     host: format!("node-{id}"),
@@ -167,7 +168,7 @@ impl World {
                 decision
             });
         }
-        if (1..=self.founders()).all(|id| is_registered(&id))
+        if (1..=self.initial_nodes()).all(|id| is_registered(&id))
             && image.topic_count() == 0
             && self.allow_tie_breakers(&controller)
             && self.allow_tiering(&controller)
@@ -188,16 +189,16 @@ impl World {
         self.send_all();
     }
 
-    /// Deletes the topic that comes and goes, or makes it anew.
-    pub(super) fn renew_topic(&mut self) {
+    /// Deletes the [`TRANSIENT`] topic if it exists, and creates it otherwise.
+    pub(super) fn toggle_transient_topic(&mut self) {
         let Some(controller) = self.controller() else { return };
         let new = Uuid::from_u128(1_000 + u128::from(self.now));
         let decided = controller.propose(|image| {
-            let known = image.topic(PASSING).map(|topic| topic.id);
+            let known = image.topic(TRANSIENT).map(|topic| topic.id);
             let records = match known {
                 _ if image.topic_count() == 0 => Vec::new(),
                 Some(topic_id) => vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })],
-                None => self.new_topic(image, PASSING, new, 1),
+                None => self.new_topic(image, TRANSIENT, new, 1),
             };
             Decision {
                 response: (!records.is_empty()).then_some(known),
@@ -206,16 +207,16 @@ impl World {
         });
         match decided.ok().and_then(|decided| decided.response) {
             Some(Some(id)) => {
-                self.say(|| format!("{PASSING} ({id}) is deleted"));
+                self.trace(|| format!("{TRANSIENT} ({id}) is deleted"));
                 self.report.fault("a topic deleted");
             }
-            Some(None) => self.say(|| format!("{PASSING} is made, as {new}")),
+            Some(None) => self.trace(|| format!("{TRANSIENT} is made, as {new}")),
             None => {}
         }
         self.send_all();
     }
 
-    /// Deletes some of a partition's records, or asks again about those that it wants to be deleted.
+    /// Deletes a random prefix of a partition, or retries the pending deletion.
     pub(super) fn delete_records(&mut self) {
         let index = self.random.below(2) as i32;
         let deletion = match self.deletion.take() {
@@ -228,17 +229,20 @@ impl World {
                 let reader = partition.reader();
                 let (start, end) = (reader.start_offset(), reader.high_watermark().offset);
                 let offset = start + self.random.below((end - start).max(0) as u64 + 1) as i64;
-                self.say(|| format!("node {node} is to delete the records of {partition} below {offset}"));
+                self.trace(|| format!("node {node} is to delete the records of {partition} below {offset}"));
                 Deletion {
                     node,
-                    life: self.member(node).life,
+                    incarnation: self.member(node).incarnation,
                     partition,
                     offset,
                 }
             }
         };
         let member = self.member(deletion.node);
-        let node = member.node.clone().filter(|_| member.life == deletion.life);
+        let node = member
+            .node
+            .clone()
+            .filter(|_| member.incarnation == deletion.incarnation);
         let (Some(node), Some(epoch)) = (node, deletion.partition.leader_epoch()) else {
             return;
         };
@@ -247,7 +251,7 @@ impl World {
             .pop()
         {
             Some(Ok(start)) => {
-                self.say(|| format!("{} begins at {start}", deletion.partition));
+                self.trace(|| format!("{} begins at {start}", deletion.partition));
                 self.report.fault("records deleted");
                 self.history.delete(&deletion.partition, epoch, start);
             }
@@ -256,7 +260,7 @@ impl World {
         }
     }
 
-    /// Gives some partition to other nodes.
+    /// Reassigns a random partition to random nodes.
     pub(super) fn reassign(&mut self) {
         let topics = self.options.topics();
         let (topic, partitions) = topics[self.random.below(topics.len() as u64) as usize];
@@ -264,35 +268,35 @@ impl World {
         if self.options.has_tie_breakers && self.random.percent(20) {
             return self.cancel_reassignment(topic, index);
         }
-        // Where a disk may lose something, no partition rests on that one.
-        // Nor does what is cached: a power cut of one node is to lose nothing.
-        let least = if self.weak.is_some() || topic == FRAGILE {
-            REPLICAS as u64
+        // Keep three replicas if one disk may lose data, so that no partition depends on it. The same goes for
+        // `write.caching`, where a power loss on one node must not lose records.
+        let min_count = if self.lossy_node.is_some() || topic == FRAGILE {
+            MAX_REPLICAS as u64
         } else {
             1
         };
         let count = match self.options.has_tie_breakers {
-            true => REPLICAS - usize::from(self.random.percent(75)),
-            false => self.random.between(least, REPLICAS as u64) as usize,
+            true => MAX_REPLICAS - usize::from(self.random.percent(75)),
+            false => self.random.between(min_count, MAX_REPLICAS as u64) as usize,
         };
         let mut nodes: Vec<i32> = (1..=self.options.nodes).collect();
         let mut target = Vec::new();
         while target.len() < count {
             target.push(nodes.swap_remove(self.random.below(nodes.len() as u64) as usize));
         }
-        // Of fewer than three none can be spared, and a leader may not have noticed yet that a disk has just been lost.
-        let is_lost = |id: &i32| self.member(*id).lost_disks > 0 && !self.member(*id).is_settled();
-        if count == REPLICAS || self.options.has_tie_breakers || !target.iter().any(is_lost) {
+        // Fewer than three replicas tolerate no failure, and the leader may not have noticed a recent disk loss yet.
+        let is_lost = |id: &i32| self.member(*id).lost_disks > 0 && !self.member(*id).is_formatted();
+        if count == MAX_REPLICAS || self.options.has_tie_breakers || !target.iter().any(is_lost) {
             self.reassign_to(topic, index, &target);
         }
     }
 
-    /// Drains the metadata's vote from some node, or lets it have that again.
-    pub(super) fn cordon(&mut self) {
+    /// Cordons a random node, which moves its metadata vote to another node, or uncordons it.
+    pub(super) fn toggle_cordon(&mut self) {
         let Some(controller) = self.controller() else { return };
         let id = self.random.between(1, self.options.nodes as u64) as i32;
         let value = (!controller.image().is_cordoned(id)).then(|| "*".to_owned());
-        self.say(|| format!("node {id} is cordoned: {value:?}"));
+        self.trace(|| format!("node {id} is cordoned: {value:?}"));
         self.report.fault("a node cordoned, or let in again");
         let record = Record::Config(ConfigRecord {
             resource_type: ResourceType::Broker.code(),
@@ -306,10 +310,9 @@ impl World {
         });
     }
 
-    /// Gives a partition to these nodes.
     pub(super) fn reassign_to(&mut self, topic: &str, index: i32, target: &[i32]) {
         let Some(controller) = self.controller() else { return };
-        // One that has not joined yet cannot be named.
+        // The target cannot include a node that has not joined yet.
         if self.options.rebalances && target.iter().any(|id| controller.image().broker(*id).is_none()) {
             return;
         }
@@ -331,14 +334,14 @@ impl World {
             }
         });
         if moved.is_ok_and(|moved| moved.response) {
-            self.say(|| format!("{topic}-{index} is to be held by {target:?}"));
+            self.trace(|| format!("{topic}-{index} is to be held by {target:?}"));
             self.report.fault("a reassignment");
         }
         self.send_all();
     }
 }
 
-/// All partitions, once there are any.
+/// All partitions in the image, as (topic, index, assignment).
 pub(super) fn partitions_of(image: &Image) -> impl Iterator<Item = (&str, i32, &Assignment)> {
     image.topics().flat_map(|topic| {
         let partitions = topic.partitions.iter().zip(0..);
@@ -346,7 +349,6 @@ pub(super) fn partitions_of(image: &Image) -> impl Iterator<Item = (&str, i32, &
     })
 }
 
-/// What topics are made of.
 impl World {
     fn new_topics(&self, image: &Image) -> Vec<Record> {
         let topics = self.options.topics().iter().copied().zip(FIRST_TOPIC_ID..);
@@ -369,9 +371,9 @@ impl World {
                 &[("retention.bytes", "9000"), ("write.caching", "true")],
                 self.options.replicas,
             ),
-            (FRAGILE, Fragile::OfTwo) => (&[], 2),
-            // It has no keys to be compacted by.
-            (PASSING, _) => (&[("cleanup.policy", "delete")], self.options.replicas),
+            (FRAGILE, Fragile::TwoReplicas) => (&[], 2),
+            // This topic's records have no keys, so it cannot be compacted.
+            (TRANSIENT, _) => (&[("cleanup.policy", "delete")], self.options.replicas),
             _ => (&[], self.options.replicas),
         };
         for &(name, value) in configs {
@@ -383,8 +385,8 @@ impl World {
             }));
         }
         let placed = (0..partitions).map(|index| {
-            let mut replicas: Vec<i32> = (1..=self.founders()).collect();
-            replicas.rotate_left((index % self.founders()) as usize);
+            let mut replicas: Vec<i32> = (1..=self.initial_nodes()).collect();
+            replicas.rotate_left((index % self.initial_nodes()) as usize);
             replicas.truncate(count);
             Assignment::created(&replicas, &replicas)
         });

@@ -1,4 +1,5 @@
-//! Who waits at one node for as long as that lives, whoever leads by then: what it is told at last has to be true.
+//! Requests that keep waiting on one node across leader changes, until its process ends. Their eventual responses must
+//! be correct.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,69 +12,70 @@ use weir_kafka::controller::decide::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_i
 use super::world::World;
 use crate::simulation::Broken;
 
-/// What counts once it is committed.
-pub(super) enum Asked {
-    /// A batch.
-    Batch { base_offset: i64, crc: u32 },
-    /// The block of producer ids that begins with this one.
+/// A write that takes effect when it is committed.
+pub(super) enum WriteKind {
+    Batch {
+        base_offset: i64,
+        crc: u32,
+    },
+    /// A block of producer ids, identified by its first id.
     ProducerIds(i64),
 }
 
-/// Something that is in a leader's log, and not answered yet.
-pub(super) struct Waiting {
+/// A write that is in a leader's log but not yet acknowledged.
+pub(super) struct PendingWrite {
     pub(super) node: i32,
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
     pub(super) partition: Arc<Partition>,
     pub(super) end: BatchEnd,
-    pub(super) asked: Asked,
+    pub(super) kind: WriteKind,
 }
 
-/// Of all.
 #[derive(Default)]
-pub(super) struct Answers {
-    pub(super) waiting: Vec<Waiting>,
-    /// The first id of each block that was given.
-    given: BTreeSet<i64>,
+pub(super) struct PendingWrites {
+    pub(super) waiting: Vec<PendingWrite>,
+    /// The first producer id of each allocated block.
+    allocated_blocks: BTreeSet<i64>,
 }
 
 impl World {
-    /// What its node says of it; `None` once that has ended.
-    pub(super) fn fate(&self, waiting: &Waiting) -> Option<Fate> {
+    /// The write's outcome according to its node, or `None` if that process has ended.
+    pub(super) fn write_outcome(&self, waiting: &PendingWrite) -> Option<Fate> {
         let member = self.member(waiting.node);
-        (member.life == waiting.life && member.is_up()).then(|| waiting.partition.fate(waiting.end))
+        (member.incarnation == waiting.incarnation && member.is_up()).then(|| waiting.partition.fate(waiting.end))
     }
 
-    /// It is committed, as its node says.
-    pub(super) fn answer(&mut self, waiting: &Waiting) -> Result<(), Broken> {
-        match waiting.asked {
-            Asked::Batch { base_offset, crc } => {
-                // The replica may be gone before it is looked at again.
+    /// Acknowledges a write that its node reports as committed.
+    pub(super) fn acknowledge_write(&mut self, waiting: &PendingWrite) -> Result<(), Broken> {
+        match waiting.kind {
+            WriteKind::Batch { base_offset, crc } => {
+                // Record the log now: the replica may be removed before the next check.
                 let member = &self.members[waiting.node as usize - 1];
                 let node = member.node.as_ref().expect("it answers");
-                self.history.look(node, member.is_damaged)?;
+                self.history.observe(node, member.is_corrupt)?;
                 self.check_both_racks(waiting)?;
-                let line = self.history.line_of(&waiting.partition);
-                self.history.acknowledge(line, base_offset, crc)
+                let lineage = self.history.lineage_of(&waiting.partition);
+                self.history.acknowledge(lineage, base_offset, crc)
             }
-            Asked::ProducerIds(first) if self.answers.given.insert(first) => {
+            WriteKind::ProducerIds(first) if self.pending_writes.allocated_blocks.insert(first) => {
                 self.report.outcome("blocks of producer ids");
                 Ok(())
             }
-            Asked::ProducerIds(first) => Err(Broken::new(
+            WriteKind::ProducerIds(first) => Err(Broken::new(
                 "no producer id is given twice",
                 format!("node {} gives those from {first} on again", waiting.node),
             )),
         }
     }
 
-    /// Answers what has been committed meanwhile.
-    pub(super) fn answer_late(&mut self) -> Result<(), Broken> {
-        for waiting in std::mem::take(&mut self.answers.waiting) {
-            // Whose batch has expired nobody can tell.
+    /// Resolves the pending writes whose outcome is now known.
+    pub(super) fn poll_pending_writes(&mut self) -> Result<(), Broken> {
+        for waiting in std::mem::take(&mut self.pending_writes.waiting) {
+            // The outcome cannot be determined after retention has deleted the batch.
             let has_expired = waiting.partition.reader().start_offset() >= waiting.end.offset;
-            match self.fate(&waiting).filter(|_| !has_expired) {
-                Some(Fate::Open) => self.answers.waiting.push(waiting),
-                Some(Fate::Committed) => self.answer(&waiting)?,
+            match self.write_outcome(&waiting).filter(|_| !has_expired) {
+                Some(Fate::Open) => self.pending_writes.waiting.push(waiting),
+                Some(Fate::Committed) => self.acknowledge_write(&waiting)?,
                 Some(Fate::Overruled) => self.report.outcome("told that another leader has overruled it"),
                 None => {}
             }
@@ -81,7 +83,7 @@ impl World {
         Ok(())
     }
 
-    /// Asks some node that takes itself for the controller for a block of producer ids.
+    /// Requests a block of producer ids from a random node, if that node believes it is the controller.
     pub(super) fn ask_for_producer_ids(&mut self) {
         let id = self.random.between(1, self.options.nodes as u64) as i32;
         let member = self.member(id);
@@ -99,12 +101,12 @@ impl World {
             Decision { records, response }
         });
         if let Some((end, first)) = proposal.ok().and_then(|it| Some((it.end?, it.response))) {
-            self.answers.waiting.push(Waiting {
+            self.pending_writes.waiting.push(PendingWrite {
                 node: id,
-                life: member.life,
+                incarnation: member.incarnation,
                 partition,
                 end,
-                asked: Asked::ProducerIds(first),
+                kind: WriteKind::ProducerIds(first),
             });
             self.send_all();
         }

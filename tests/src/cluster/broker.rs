@@ -1,7 +1,7 @@
 //! The simulation's implementation of [`Broker`], on which the real code for transactions and share groups runs.
 //!
-//! That code needs `Send` futures and the stage is single-threaded, so a broker leaves its timers, tasks and calls in a [`Mailbox`],
-//! which the stage empties in each turn.
+//! That code needs `Send` futures, but the `Stage` is single-threaded. So a broker queues its timers, tasks and calls
+//! in a [`Mailbox`], which the `Stage` drains on every tick.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -20,29 +20,29 @@ use weir_coordinator::share::Rules;
 
 use super::stage::Host;
 
-/// One process of a node.
+/// One incarnation of a broker.
 pub(super) struct SimulatedBroker {
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
     share_partitions: SharePartitionManager<Self>,
     share_rules: Rules,
-    /// Where the node's monotonic clock is zero. Only differences between instants are used.
+    /// The instant at which the node's monotonic clock is zero. Only differences between instants are used.
     origin: Instant,
     mailbox: Arc<Mutex<Mailbox>>,
 }
 
-/// What a broker needs the stage to do.
+/// Work that a broker has queued for the simulation's executor.
 #[derive(Default)]
 pub(super) struct Mailbox {
-    /// By deadline on the node's monotonic clock.
+    /// Keyed by deadline on the node's monotonic clock.
     timers: BTreeMap<u64, Vec<oneshot::Sender<()>>>,
     pub(super) tasks: Vec<Pin<Box<dyn Future<Output = ()> + Send>>>,
     pub(super) calls: Vec<Call>,
 }
 
-/// A request that leaves a broker. Dropping the sender fails it.
+/// An outgoing request. Dropping the sender fails the request.
 pub(super) enum Call {
-    /// To this node id, which may be the broker's own.
+    /// A request to the given node id, which may be the broker's own.
     Request(i32, PeerRequest, oneshot::Sender<Bytes>),
     ProducerId(oneshot::Sender<i64>),
 }
@@ -67,7 +67,7 @@ impl SimulatedBroker {
         lock(&self.mailbox)
     }
 
-    /// Ends the sleeps that are due.
+    /// Wakes the tasks whose timers have expired.
     pub(super) fn fire_timers(&self) {
         let (timers, now_ms) = (&mut self.mailbox().timers, self.node.clock().monotonic_ms());
         while let Some(due) = timers.first_entry().filter(|first| *first.key() <= now_ms) {
@@ -103,7 +103,7 @@ impl Broker for SimulatedBroker {
         1 << 20
     }
 
-    /// Only tables need anything, and these runs have none.
+    /// Only tables need preparation, and these runs have no tables.
     fn prepare_for_marker(&self, _: &Arc<Partition>) -> Result<(), AppendError> {
         Ok(())
     }
@@ -144,7 +144,7 @@ impl Broker for SimulatedBroker {
         self.mailbox().tasks.push(Box::pin(task));
     }
 
-    /// Other tasks run before the work starts, as they could beside a real thread.
+    /// Yields first, because other tasks could run concurrently with a real blocking thread.
     async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
         self.sleep(Duration::from_millis(1)).await;
         Ok(work())

@@ -1,4 +1,5 @@
-//! The faults are over: everything has to come right, though a minority may be gone for good.
+//! The recovery phase after the faults end. The cluster must recover fully, even if a minority of nodes is permanently
+//! lost.
 
 use std::sync::Arc;
 
@@ -7,26 +8,26 @@ use node::{FaultKind, METADATA_TOPIC_ID, Node, Partition, PartitionFault};
 
 use storage::journal::GroupId;
 
-use super::admin::{PASSING, partitions_of};
+use super::admin::{TRANSIENT, partitions_of};
 use super::fragile::{FRAGILE, Fragile};
-use super::groups::Assigned;
+use super::groups::GroupWorkload;
 use super::member::Member;
 use super::transactions::Transactions;
 use super::world::World;
 use crate::simulation::Broken;
 
-/// What has to be, is so long after the last fault.
-const CALM_MS: u64 = 20_000;
-/// So long after the last fault a node may be lost for good.
-const SETTLING_MS: u64 = 3_000;
-/// Batches that each producer gets acknowledged, and offsets that the groups commit, to show that all goes on.
-const GOES_ON: u64 = 3;
+/// How long a liveness condition may take to hold once faults have stopped.
+const LIVENESS_TIMEOUT_MS: u64 = 20_000;
+/// A node may be lost permanently within this time after the last fault.
+const NODE_LOSS_WINDOW_MS: u64 = 3_000;
+/// The number of acknowledged batches per producer, and of offset commits, that counts as progress.
+const MIN_PROGRESS: u64 = 3;
 const LIVENESS: &str = "liveness: without faults all take batches, and become equal";
 
 impl World {
-    /// All have to take batches again, and to become equal when nobody writes any more.
-    pub(super) fn calm(&mut self) -> Result<(), Broken> {
-        self.say(|| "calm".to_owned());
+    /// Ends the faults. All partitions must accept writes again, and replicas must converge after the writes stop.
+    pub(super) fn run_recovery_phase(&mut self) -> Result<(), Broken> {
+        self.trace(|| "calm".to_owned());
         self.is_faulty = false;
         self.heal_network();
         self.members.iter_mut().for_each(Member::heal_disk);
@@ -35,35 +36,35 @@ impl World {
         }
         if self.random.percent(50) {
             // There may be no controller yet.
-            let until = self.now + SETTLING_MS;
+            let until = self.now + NODE_LOSS_WINDOW_MS;
             while !self.lose_a_node() && self.now < until {
                 self.run_until(self.now + 50)?;
             }
         }
-        self.producers.retain(|producer| producer.topic != PASSING);
-        self.go_on("not all are acknowledged")?;
+        self.producers.retain(|producer| producer.topic != TRANSIENT);
+        self.await_progress("not all are acknowledged")?;
         if self.options.restarts {
-            self.restart_in_turn()?;
+            self.rolling_restart()?;
         }
-        if self.options.has_tie_breakers && self.gone.is_none() {
+        if self.options.has_tie_breakers && self.dead_node.is_none() {
             self.survive_one_node()?;
         }
         if self.fragile == Fragile::Cached && self.random.percent(60) {
-            self.cut_caches()?;
-            self.go_on("not all are acknowledged after a power cut")?;
+            self.cut_power_under_load()?;
+            self.await_progress("not all are acknowledged after a power cut")?;
         }
-        if self.gone.is_none()
+        if self.dead_node.is_none()
             && self.random.percent(40)
-            && let Some(id) = self.spare_node()
+            && let Some(id) = self.expendable_node()
         {
-            self.say(|| format!("the disk of node {id} fills up, and stays full"));
+            self.trace(|| format!("the disk of node {id} fills up, and stays full"));
             self.report.fault("a disk that stays full");
-            let room = self.random.between(0, 3) * 700;
-            self.member_mut(id).fill_disk(room);
-            self.member_mut(id).is_ill = true;
+            let free_bytes = self.random.between(0, 3) * 700;
+            self.member_mut(id).fill_disk(free_bytes);
+            self.member_mut(id).has_disk_fault = true;
             self.producers.retain(|producer| producer.topic != FRAGILE);
             self.run_until(self.now + 200)?;
-            self.go_on("a full disk holds the others up")?;
+            self.await_progress("a full disk holds the others up")?;
             self.member_mut(id).heal_disk();
         }
         self.producers.clear();
@@ -72,9 +73,9 @@ impl World {
         if self.options.rebalances {
             self.await_balance()?;
         }
-        // No time may pass after this: groups go on committing.
+        // Time must not advance after this, because groups keep committing offsets.
         self.wait_until("not equal", |world| {
-            world.are_equal() && (!world.options.has_snapshots || world.is_metadata_applied())
+            world.has_converged() && (!world.options.has_snapshots || world.is_metadata_applied())
         })
     }
 
@@ -83,8 +84,8 @@ impl World {
         nodes.all(|node| node.image().offset() + 1 == node.metadata_partition().reader().end_offset())
     }
 
-    /// Waits until all producers and groups have been answered some more times.
-    pub(super) fn go_on(&mut self, what: &str) -> Result<(), Broken> {
+    /// Waits until all producers and groups have received further acknowledgements.
+    pub(super) fn await_progress(&mut self, what: &str) -> Result<(), Broken> {
         let before: Vec<u64> = self.producers.iter().map(|producer| producer.acknowledged).collect();
         let commits = self.groups.acknowledged;
         let ended = |world: &World| {
@@ -97,59 +98,59 @@ impl World {
         let ended_before = ended(self);
         self.wait_until(what, |world| {
             let mut producers = world.producers.iter().zip(&before);
-            world.groups.acknowledged >= commits + GOES_ON
+            world.groups.acknowledged >= commits + MIN_PROGRESS
                 && ended(world).iter().zip(&ended_before).all(|(now, before)| now > before)
-                && producers.all(|(producer, before)| producer.acknowledged >= before + GOES_ON)
+                && producers.all(|(producer, before)| producer.acknowledged >= before + MIN_PROGRESS)
         })
     }
 
-    pub(super) fn wait_until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), Broken> {
-        let deadline = self.now + CALM_MS;
-        while !is_so(self) {
+    pub(super) fn wait_until(&mut self, what: &str, condition: impl Fn(&World) -> bool) -> Result<(), Broken> {
+        let deadline = self.now + LIVENESS_TIMEOUT_MS;
+        while !condition(self) {
             if self.now >= deadline {
                 return Err(Broken::new(LIVENESS, format!("{what}: {}", self.state())));
             }
-            self.attend();
+            self.run_operator_repairs();
             self.run_until(self.now + 50)?;
         }
         Ok(())
     }
 
-    /// A node never comes back, if one can be spared; whether it was lost.
+    /// Stops a node permanently, if the cluster can tolerate that. Returns whether it did.
     fn lose_a_node(&mut self) -> bool {
-        self.gone = self.spare_node();
-        if let Some(id) = self.gone {
+        self.dead_node = self.expendable_node();
+        if let Some(id) = self.dead_node {
             self.stop(id, "gone for good", |member, _| member.cut_power());
         }
-        self.gone.is_some()
+        self.dead_node.is_some()
     }
 
-    /// Some node, if all that it holds is held by two others, too.
-    fn spare_node(&mut self) -> Option<i32> {
+    /// Picks a node, and returns it if each of its partitions has two other replicas.
+    fn expendable_node(&mut self) -> Option<i32> {
         let controller = self.controller()?;
-        let id = match self.weak {
+        let id = match self.lossy_node {
             Some(weak) => weak,
             None => 1 + self.random.below(self.members.len() as u64) as i32,
         };
         let image = controller.image();
         let can_go =
             |known: &Assignment| !known.is_changing() && (known.replicas.len() >= 3 || !known.replicas.contains(&id));
-        let is_spared = self.have_all_disks(&image)
+        let is_expendable = self.are_disks_registered(&image)
             && self.all_know_the_voters()
             && partitions_of(&image).all(|(_, _, known)| can_go(known));
-        is_spared.then_some(id)
+        is_expendable.then_some(id)
     }
 
-    /// What people do: they move replicas away from where they are lost, and start one anew whose partitions say that only this
-    /// helps.
-    pub(super) fn attend(&mut self) {
+    /// Acts as the operator: reassigns replicas away from the dead node, and restarts nodes with partition faults that
+    /// need a restart.
+    pub(super) fn run_operator_repairs(&mut self) {
         if self.may_need_operator() {
-            self.recover();
+            self.recover_uncleanly();
         }
         if let Some(controller) = self.controller() {
             let image = controller.image();
             let lost = partitions_of(&image).filter_map(|(topic, index, known)| {
-                let lost = known.target().find(|id| self.gone == Some(*id))?;
+                let lost = known.target().find(|id| self.dead_node == Some(*id))?;
                 let is_left = self.is_repaired_by_controller(&image, topic, index);
                 (!is_left).then(|| (topic.to_owned(), index, lost, known.is_changing()))
             });
@@ -178,31 +179,31 @@ impl World {
         }
     }
 
-    /// Whether all changes are over, and each partition is the same on all its nodes that are there.
-    pub(super) fn are_equal(&self) -> bool {
+    /// Whether all reassignments are complete and the surviving replicas of each partition are equal.
+    pub(super) fn has_converged(&self) -> bool {
         let Some(controller) = self.controller() else {
             return false;
         };
         let image = controller.image();
         let is_done = |(topic, index, known): (&str, i32, &Assignment)| {
-            let there = known.target().filter(|id| self.gone != Some(*id));
+            let surviving = known.target().filter(|id| self.dead_node != Some(*id));
             let replica = |id| self.member(id).node.as_ref()?.topics().partition(topic, index);
-            let replicas: Option<Vec<_>> = there.map(replica).collect();
+            let replicas: Option<Vec<_>> = surviving.map(replica).collect();
             !known.is_changing() && replicas.is_some_and(are_equal)
         };
         let nodes = self.members.iter().filter_map(|member| member.node.as_ref());
         let metadata = nodes.map(|node| node.metadata_partition()).collect();
-        are_equal(metadata) && partitions_of(&image).all(is_done) && self.hold_what_they_should()
+        are_equal(metadata) && partitions_of(&image).all(is_done) && self.has_no_stray_replicas()
     }
 
     /// Whether the metadata has this partition.
-    pub(super) fn exists(&self, group: GroupId) -> bool {
+    pub(super) fn partition_exists(&self, group: GroupId) -> bool {
         self.controller()
             .is_some_and(|it| group.topic_id == METADATA_TOPIC_ID || it.image().topic_by_id(group.topic_id).is_some())
     }
 
-    /// Whether no node has a partition that the metadata gives to others, or to nobody.
-    fn hold_what_they_should(&self) -> bool {
+    /// Whether every node hosts only the partitions that the metadata assigns to it.
+    fn has_no_stray_replicas(&self) -> bool {
         let Some(controller) = self.controller() else {
             return false;
         };
@@ -221,23 +222,23 @@ impl World {
         })
     }
 
-    /// The replicas in service, once all is over, but for those on a disk that has changed something.
-    pub(super) fn sound_replicas(&self) -> Vec<(i32, Arc<Partition>)> {
-        let mut sound = Vec::new();
-        for member in self.members.iter().filter(|member| !member.is_damaged) {
+    /// The online replicas at the end of the run, excluding those on a corrupt disk.
+    pub(super) fn healthy_replicas(&self) -> Vec<(i32, Arc<Partition>)> {
+        let mut healthy = Vec::new();
+        for member in self.members.iter().filter(|member| !member.is_corrupt) {
             let Some(node) = &member.node else { continue };
             let topics = node.topics().load_full();
             let metadata = node.metadata_partition();
             let partitions = topics.partitions().chain([&metadata]);
             let partitions = partitions.filter(|it| it.out_of_service().is_none());
-            sound.extend(partitions.map(|partition| (member.id, partition.clone())));
+            healthy.extend(partitions.map(|partition| (member.id, partition.clone())));
         }
-        sound
+        healthy
     }
 
     pub(super) fn state(&self) -> String {
-        let mut state = vec![format!("gone: {:?}, weak: {:?}", self.gone, self.weak)];
-        state.extend(self.assigned.as_ref().map(Assigned::state));
+        let mut state = vec![format!("gone: {:?}, weak: {:?}", self.dead_node, self.lossy_node)];
+        state.extend(self.group_workload.as_ref().map(GroupWorkload::state));
         if let Some(controller) = self.controller() {
             let image = controller.image();
             state.extend(partitions_of(&image).map(|known| format!("{known:?}")));
@@ -265,7 +266,8 @@ impl World {
     }
 }
 
-/// Whether these replicas have the same, and know all of it to be committed. One that is damaged has to be made anew.
+/// Whether the replicas are online, end at the same offset and are fully committed. A corrupt replica must be rebuilt
+/// first.
 fn are_equal(replicas: Vec<Arc<Partition>>) -> bool {
     let ends = |it: &Arc<Partition>| (it.reader().high_watermark().offset, it.reader().end_offset());
     let mut ends = replicas.iter().map(ends);

@@ -1,4 +1,4 @@
-//! What everybody has seen, and what must not be otherwise.
+//! Records the history observed on all nodes, and checks the safety invariants against it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,25 +12,24 @@ use storage::record_batch::{BatchHeader, verify_crc};
 
 use crate::simulation::Broken;
 
-const EQUAL: &str = "what one node shows at an offset, all do";
-const STAYS: &str = "what was acknowledged stays, once";
-const SHOWN_STAYS: &str = "what was committed once is there in the end, whole";
-const DELETED: &str = "deleted records stay deleted";
+const REPLICAS_AGREE: &str = "what one node shows at an offset, all do";
+const ACKED_STORED_ONCE: &str = "what was acknowledged stays, once";
+const DURABILITY: &str = "what was committed once is there in the end, whole";
+const STAYS_DELETED: &str = "deleted records stay deleted";
 const ONE_LEADER: &str = "a group has one leader in a term";
 
-/// A committed batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Seen {
+struct CommittedBatch {
     end: i64,
     crc: u32,
     epoch: i32,
-    /// Its producer, if that numbers its batches, with its epoch and the first sequence number.
+    /// Producer id, producer epoch and base sequence, if the producer is idempotent.
     producer: Option<(i64, i16, i32)>,
 }
 
-impl From<&BatchHeader> for Seen {
+impl From<&BatchHeader> for CommittedBatch {
     fn from(header: &BatchHeader) -> Self {
-        Seen {
+        CommittedBatch {
             end: header.next_offset(),
             crc: header.crc,
             epoch: header.leader_epoch,
@@ -43,30 +42,31 @@ impl From<&BatchHeader> for Seen {
     }
 }
 
-/// A partition, and the member with which it was founded anew, or 0: each time its history goes another way.
-type Line = (GroupId, u64);
+/// A partition and the Raft member that started its latest unclean recovery (0 if none). Each unclean recovery forks
+/// the history.
+type Lineage = (GroupId, u64);
 
-/// Of one line.
+/// The observed history of one lineage.
 #[derive(Debug, Default)]
 struct Log {
-    committed: BTreeMap<i64, Seen>,
-    /// Base offset and CRC of what was acknowledged.
+    committed: BTreeMap<i64, CommittedBatch>,
+    /// Base offset and CRC of each acknowledged batch.
     acknowledged: BTreeMap<i64, u32>,
     leaders: BTreeMap<i32, i32>,
-    /// What was answered as deleted, and the epoch of the leader that did.
+    /// The leader epoch and log start offset of the latest acknowledged DeleteRecords.
     deleted: (i32, i64),
     /// How many power cuts there had been when each epoch began.
     cuts_before: BTreeMap<i32, usize>,
-    /// Nobody may have seen some of its batches: the cleaner or retention came first.
+    /// Some batches may have been removed by compaction or retention before they were observed.
     has_gaps: bool,
-    /// Nor of those that were acknowledged: a disk that has changed something may have been the only one to show them.
+    /// Even acknowledged batches may be unobserved, because only a node with a corrupt disk exposed them.
     has_unseen: bool,
 }
 
 impl Log {
-    /// A leader of batches that are cached has begun its epoch at `end`. What was committed behind that is lost, which takes
-    /// power cuts of so many nodes since it was written. Answers how many batches it is.
-    fn lose_cached(&mut self, end: i64, epoch: i32, power_cuts: &[i32], needed: usize) -> Result<u64, String> {
+    /// With `write.caching`, a new leader started `epoch` at offset `end`, so later committed batches are lost. That is
+    /// allowed only if `needed` nodes lost power since they were written. Returns the number of lost batches.
+    fn truncate_unsynced(&mut self, end: i64, epoch: i32, power_cuts: &[i32], needed: usize) -> Result<u64, String> {
         let lost: Vec<_> = self.committed.extract_if(end.., |_, seen| seen.epoch < epoch).collect();
         for (base, seen) in &lost {
             let before = self.cuts_before.get(&seen.epoch).copied().unwrap_or(0);
@@ -82,34 +82,34 @@ impl Log {
     }
 }
 
-/// What a replica shows.
+/// A replica's observable state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Looked {
-    /// How far its log is committed, and where it begins.
+struct ReplicaState {
+    /// The high watermark.
     mark: LogPosition,
     start: i64,
-    /// The epoch in which it leads, if it does, and whether that is established.
-    leads: Option<i32>,
+    /// `None` unless the replica is the leader.
+    leader_epoch: Option<i32>,
     is_established: bool,
 }
 
-/// Of all.
+/// The observed history of all partitions.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    logs: BTreeMap<Line, Log>,
-    /// The line of each member.
-    lines: BTreeMap<(GroupId, u64), Line>,
-    /// The nodes that have lost their power, in order.
+    logs: BTreeMap<Lineage, Log>,
+    /// The lineage of each Raft member.
+    lineages: BTreeMap<(GroupId, u64), Lineage>,
+    /// The nodes that have lost power, in order.
     power_cuts: Vec<i32>,
-    /// Committed batches that this has cost.
+    /// The number of committed batches lost to power cuts.
     pub(super) lost: u64,
-    /// What each node's logs were when they were looked at last, in its present life.
-    looked: BTreeMap<(u64, GroupId), Looked>,
+    /// Each replica's last observed state in its node's current incarnation.
+    last_observed: BTreeMap<(u64, GroupId), ReplicaState>,
 }
 
 impl History {
-    pub(super) fn line_of(&self, replica: &Partition) -> Line {
-        self.lines
+    pub(super) fn lineage_of(&self, replica: &Partition) -> Lineage {
+        self.lineages
             .get(&(replica.id, replica.member()))
             .copied()
             .unwrap_or((replica.id, 0))
@@ -123,9 +123,10 @@ impl History {
         !self.power_cuts.is_empty()
     }
 
-    /// A replica is to found its group anew, as `member`: what it has shown and synced stays.
-    pub(super) fn refound(&mut self, survivor: &Partition, member: u64) {
-        let before = self.logs.entry(self.line_of(survivor)).or_default();
+    /// Records an unclean recovery from `survivor`, which becomes `member`. Its committed and synced batches must
+    /// survive.
+    pub(super) fn record_unclean_recovery(&mut self, survivor: &Partition, member: u64) {
+        let before = self.logs.entry(self.lineage_of(survivor)).or_default();
         let mut committed = before.committed.clone();
         committed
             .retain(|_, seen| seen.end <= survivor.reader().high_watermark().offset && survivor.is_synced_to(seen.end));
@@ -140,15 +141,15 @@ impl History {
     }
 
     pub(super) fn newest_epoch(&self, replica: &Partition) -> i32 {
-        let log = self.logs.get(&self.line_of(replica));
+        let log = self.logs.get(&self.lineage_of(replica));
         log.and_then(|log| log.leaders.keys().next_back().copied()).unwrap_or(0)
     }
 
-    pub(super) fn acknowledge(&mut self, group: Line, base: i64, crc: u32) -> Result<(), Broken> {
+    pub(super) fn acknowledge(&mut self, group: Lineage, base: i64, crc: u32) -> Result<(), Broken> {
         let log = self.logs.entry(group).or_default();
         if let Some(other) = log.acknowledged.insert(base, crc).filter(|other| *other != crc) {
             return Err(Broken::new(
-                STAYS,
+                ACKED_STORED_ONCE,
                 format!("{group:?}: two batches were acknowledged at {base}: {other} and {crc}"),
             ));
         }
@@ -157,67 +158,71 @@ impl History {
 
     /// Records below `start` were deleted by the leader of `epoch`.
     pub(super) fn delete(&mut self, leader: &Partition, epoch: i32, start: i64) {
-        let deleted = &mut self.logs.entry(self.line_of(leader)).or_default().deleted;
+        let deleted = &mut self.logs.entry(self.lineage_of(leader)).or_default().deleted;
         *deleted = (deleted.0.max(epoch), deleted.1.max(start));
     }
 
-    /// A node begins a new life.
+    /// Discards the observed state of a node's replicas when the node restarts.
     pub(super) fn forget(&mut self, node_id: i32) {
-        self.looked
+        self.last_observed
             .retain(|(member, _), _| consensus::node_of(*member) != Some(node_id));
     }
 
-    /// Looks at what is new in a node's committed logs, and at what it leads.
-    pub(super) fn look(&mut self, node: &Node, is_damaged: bool) -> Result<(), Broken> {
+    /// Records and checks a node's newly committed batches and the partitions that it leads.
+    pub(super) fn observe(&mut self, node: &Node, is_corrupt: bool) -> Result<(), Broken> {
         let topics = node.topics().load_full();
         let metadata = node.metadata_partition();
         for partition in topics.partitions().chain([&metadata]) {
-            self.look_at(node, partition, is_damaged)?;
+            self.observe_replica(node, partition, is_corrupt)?;
         }
         Ok(())
     }
 
-    fn look_at(&mut self, node: &Node, partition: &Partition, is_damaged: bool) -> Result<(), Broken> {
+    fn observe_replica(&mut self, node: &Node, partition: &Partition, is_corrupt: bool) -> Result<(), Broken> {
         let (id, reader) = (node.meta().node_id, partition.reader());
         if partition.has_company() && partition.leader_epoch().is_none() && reader.damage().is_some() {
-            // It cannot tell what is committed, and shows nobody anything.
+            // A corrupt follower cannot determine what is committed, and serves no reads.
             return Ok(());
         }
         let mut is_first = false;
-        let looked = self
-            .looked
+        let observed = self
+            .last_observed
             .entry((partition.member(), partition.id))
             .or_insert_with(|| {
                 is_first = true;
-                Looked::default()
+                ReplicaState::default()
             });
-        let before = *looked;
-        *looked = Looked {
+        let before = *observed;
+        *observed = ReplicaState {
             mark: reader.high_watermark(),
             start: partition.start_offset(),
-            leads: partition.leader_epoch(),
+            leader_epoch: partition.leader_epoch(),
             is_established: partition.established_epoch().is_some(),
         };
-        let now = *looked;
+        let now = *observed;
         if now == before && !is_first {
             return Ok(());
         }
-        let line = *self.lines.entry((partition.id, partition.member())).or_insert_with(|| {
-            let refounded = node.image().partition(partition.id).and_then(|known| known.refounded());
-            let own = refounded.filter(|it| consensus::epoch_of(it.member) <= consensus::epoch_of(partition.member()));
-            (partition.id, own.map_or(0, |it| it.member))
-        });
-        let log = self.logs.entry(line).or_default();
-        log.has_unseen |= is_damaged && now.leads.is_some() && &*partition.topic == super::fragile::FRAGILE;
+        let lineage = *self
+            .lineages
+            .entry((partition.id, partition.member()))
+            .or_insert_with(|| {
+                let refounded = node.image().partition(partition.id).and_then(|known| known.refounded());
+                let own =
+                    refounded.filter(|it| consensus::epoch_of(it.member) <= consensus::epoch_of(partition.member()));
+                (partition.id, own.map_or(0, |it| it.member))
+            });
+        let log = self.logs.entry(lineage).or_default();
+        log.has_unseen |= is_corrupt && now.leader_epoch.is_some() && &*partition.topic == super::fragile::FRAGILE;
         // Nothing new is recorded from a corrupt node. The others may install its snapshot instead of the batches that it trimmed.
-        let has_trimmed_unseen = is_damaged && partition.id.topic_id == node::METADATA_TOPIC_ID && now.start > 0;
+        let has_trimmed_unseen = is_corrupt && partition.id.topic_id == node::METADATA_TOPIC_ID && now.start > 0;
         log.has_gaps |= partition.settings().log.compact || log.has_unseen || has_trimmed_unseen;
-        if let Some(epoch) = now.leads {
+        if let Some(epoch) = now.leader_epoch {
             if partition.settings().durability == Durability::Written && log.leaders.range(epoch..).next().is_none() {
-                // One that was founded anew has a single voter at first.
-                let needed = if line.1 == 0 { 2 } else { 1 };
-                let lost = log.lose_cached(reader.end_offset(), epoch, &self.power_cuts, needed);
-                self.lost += lost.map_err(|what| Broken::new(STAYS, format!("{partition}: {what}")))?;
+                // After an unclean recovery the partition starts with a single voter.
+                let needed = if lineage.1 == 0 { 2 } else { 1 };
+                let lost = log.truncate_unsynced(reader.end_offset(), epoch, &self.power_cuts, needed);
+                self.lost += lost.map_err(|what| Broken::new(ACKED_STORED_ONCE, format!("{partition}: {what}")))?;
                 log.cuts_before.insert(epoch, self.power_cuts.len());
             }
             let leader = *log.leaders.entry(epoch).or_insert(id);
@@ -229,49 +234,50 @@ impl History {
             }
         }
         let (deleted_in, deleted) = log.deleted;
-        if now.start < deleted && now.is_established && now.leads >= Some(deleted_in) {
+        if now.start < deleted && now.is_established && now.leader_epoch >= Some(deleted_in) {
             return Err(Broken::new(
-                DELETED,
+                STAYS_DELETED,
                 format!(
                     "{partition}: node {id} leads, and begins at {}; all below {deleted} was deleted",
                     now.start
                 ),
             ));
         }
-        let new = match is_damaged {
-            true => read(reader, before.mark.offset, now.mark),
-            false => match walk(reader, before.mark, now.mark.offset) {
+        let new = match is_corrupt {
+            true => read_verified(reader, before.mark.offset, now.mark),
+            false => match scan_headers(reader, before.mark, now.mark.offset) {
                 Ok(new) => new,
                 Err(_) => {
-                    // The disk refuses: it is looked at again.
-                    looked.mark = before.mark;
+                    // Read error: retry on the next check.
+                    observed.mark = before.mark;
                     return Ok(());
                 }
             },
         };
-        let whole_from = whole_from(partition);
-        for (base, mut seen) in new.into_iter().filter(|(base, _)| *base >= whole_from) {
-            // The epoch lies outside of the checksum: whether a disk has changed it nobody can tell.
-            let known = log.committed.get(&base).filter(|_| is_damaged);
+        let first_uncompacted = first_uncompacted(partition);
+        for (base, mut seen) in new.into_iter().filter(|(base, _)| *base >= first_uncompacted) {
+            // The CRC does not cover the leader epoch, so corruption of the epoch is undetectable.
+            let known = log.committed.get(&base).filter(|_| is_corrupt);
             seen.epoch = known.map_or(seen.epoch, |known| known.epoch);
-            if is_damaged && known.is_none() {
+            if is_corrupt && known.is_none() {
                 continue;
             }
             let known = *log.committed.entry(base).or_insert(seen);
             if known != seen {
                 let what = format!("{partition} at {base}: node {id} has {seen:?}, another had {known:?}");
-                return Err(Broken::new(EQUAL, what));
+                return Err(Broken::new(REPLICAS_AGREE, what));
             }
         }
         Ok(())
     }
 
-    /// In the end: a replica has all that anybody has ever shown as committed, from its first segment on, and its bytes are good.
-    pub(super) fn check_whole(&self, id: i32, partition: &Partition) -> Result<(), Broken> {
-        let Some(log) = self.logs.get(&self.line_of(partition)) else {
+    /// Final check: from its first segment on, the replica has every batch ever observed as committed, with a valid
+    /// CRC.
+    pub(super) fn check_replica_log(&self, id: i32, partition: &Partition) -> Result<(), Broken> {
+        let Some(log) = self.logs.get(&self.lineage_of(partition)) else {
             return Ok(());
         };
-        let wrong = |what: String| Err(Broken::new(SHOWN_STAYS, format!("{partition} of node {id}: {what}")));
+        let wrong = |what: String| Err(Broken::new(DURABILITY, format!("{partition} of node {id}: {what}")));
         let segments = partition.reader().segments();
         let first = segments.first().map_or(0, |segment| segment.base_offset());
         let mut found = BTreeMap::new();
@@ -283,10 +289,10 @@ impl History {
                 if read.is_err() || verify_crc(&bytes, &header).is_err() {
                     return wrong(format!("the batch at {} is damaged", header.base_offset));
                 }
-                found.insert(header.base_offset, Seen::from(&header));
+                found.insert(header.base_offset, CommittedBatch::from(&header));
             }
         }
-        for (base, seen) in log.committed.range(first.max(whole_from(partition))..) {
+        for (base, seen) in log.committed.range(first.max(first_uncompacted(partition))..) {
             if found.get(base) != Some(seen) {
                 return wrong(format!(
                     "at {base} there is {:?}, and {seen:?} was committed",
@@ -297,7 +303,8 @@ impl History {
         Ok(())
     }
 
-    /// In the end: all that was acknowledged is there, and nothing lies twice at one place. Answers how much it is.
+    /// Final check: every acknowledged batch is present, without overlaps or duplicates. Returns the number of
+    /// acknowledged batches.
     pub(super) fn check_acknowledged(&self, exists: impl Fn(GroupId) -> bool) -> Result<u64, Broken> {
         let mut count = 0;
         for (group, log) in self.logs.iter().filter(|(group, _)| exists(group.0)) {
@@ -306,7 +313,7 @@ impl History {
                 let seen = log.committed.get(base);
                 if seen.map_or(!log.has_unseen, |seen| seen.crc != *crc) {
                     return Err(Broken::new(
-                        STAYS,
+                        ACKED_STORED_ONCE,
                         format!("{group:?}: at {base} there is {seen:?}, and {crc} was acknowledged"),
                     ));
                 }
@@ -315,14 +322,14 @@ impl History {
             for (base, seen) in &log.committed {
                 if *base != end && !log.has_gaps {
                     return Err(Broken::new(
-                        EQUAL,
+                        REPLICAS_AGREE,
                         format!("{group:?}: a batch at {base}, and the one before it ends at {end}"),
                     ));
                 }
                 end = seen.end;
                 if let Some(producer) = seen.producer.filter(|it| !sent.insert(*it)) {
                     return Err(Broken::new(
-                        STAYS,
+                        ACKED_STORED_ONCE,
                         format!(
                             "{group:?}: the batch at {base}, of producer and sequence {producer:?}, is there twice"
                         ),
@@ -334,16 +341,16 @@ impl History {
     }
 }
 
-/// From where on the cleaner has changed no batch.
-fn whole_from(partition: &Partition) -> i64 {
+/// The first offset that compaction has not touched.
+fn first_uncompacted(partition: &Partition) -> i64 {
     match partition.settings().log.compact {
         true => partition.reader().first_uncleaned(),
         false => 0,
     }
 }
 
-/// The batches from a place on that was looked at before, below an offset.
-fn walk(reader: &LogReader, from: LogPosition, below: i64) -> io::Result<Vec<(i64, Seen)>> {
+/// Scans the batch headers from position `from` up to offset `below`.
+fn scan_headers(reader: &LogReader, from: LogPosition, below: i64) -> io::Result<Vec<(i64, CommittedBatch)>> {
     let segments = reader.segments();
     let first = segments.partition_point(|segment| segment.base_offset() < from.segment_base);
     let mut found = Vec::new();
@@ -356,14 +363,14 @@ fn walk(reader: &LogReader, from: LogPosition, below: i64) -> io::Result<Vec<(i6
         while let Step::Batch { header, .. } = walk.step()?
             && header.base_offset < below
         {
-            found.push((header.base_offset, Seen::from(&header)));
+            found.push((header.base_offset, CommittedBatch::from(&header)));
         }
     }
     Ok(found)
 }
 
-/// The same as clients get them, who drop what has a wrong checksum: from a disk that has changed some.
-fn read(reader: &LogReader, mut from: i64, limit: LogPosition) -> Vec<(i64, Seen)> {
+/// Reads batches as a client does, stopping at a CRC mismatch. Used for corrupt disks.
+fn read_verified(reader: &LogReader, mut from: i64, limit: LogPosition) -> Vec<(i64, CommittedBatch)> {
     let mut found = Vec::new();
     from = from.max(reader.start_offset());
     while let Ok(Some(slice)) = reader.read(from, limit, 1)
@@ -371,7 +378,7 @@ fn read(reader: &LogReader, mut from: i64, limit: LogPosition) -> Vec<(i64, Seen
         && let Ok(header) = BatchHeader::parse(&bytes)
         && verify_crc(&bytes, &header).is_ok()
     {
-        found.push((header.base_offset, Seen::from(&header)));
+        found.push((header.base_offset, CommittedBatch::from(&header)));
         from = header.next_offset();
     }
     found

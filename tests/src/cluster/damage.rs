@@ -1,4 +1,4 @@
-//! Bits that the weak node's disk changes, in what was synced long ago.
+//! Injects bit rot into synced data on the node with the lossy disk.
 
 use std::sync::Arc;
 
@@ -9,21 +9,21 @@ use super::member::Member;
 use super::world::World;
 
 impl World {
-    /// Flips a bit in some log of the weak node, below what its journal knows to be synced.
-    pub(super) fn damage_a_log(&mut self) {
-        let Some(id) = self.weak else { return };
-        let flipped = flip(&self.members[id as usize - 1], &mut self.random);
+    /// Flips a bit in a random log of the lossy node, below the synced position recorded in its journal.
+    pub(super) fn corrupt_random_log(&mut self) {
+        let Some(id) = self.lossy_node else { return };
+        let flipped = flip_random_bit(&self.members[id as usize - 1], &mut self.random);
         if let Some(what) = flipped {
-            self.say(|| format!("on node {id} {what}"));
+            self.trace(|| format!("on node {id} {what}"));
             self.report.fault("a flipped bit");
-            self.member_mut(id).is_damaged = true;
+            self.member_mut(id).is_corrupt = true;
         }
     }
 }
 
-fn flip(member: &Member, random: &mut crate::simulation::Random) -> Option<String> {
+fn flip_random_bit(member: &Member, random: &mut crate::simulation::Random) -> Option<String> {
     let node = member.node.as_ref()?;
-    // So that it knows what is synced.
+    // Sync the journal, so that the node knows the synced positions.
     node.journal().sync().ok()?;
     let topics = node.topics().load_full();
     let partitions: Vec<&Arc<Partition>> = topics.partitions().collect();
@@ -39,7 +39,7 @@ fn flip(member: &Member, random: &mut crate::simulation::Random) -> Option<Strin
         true => mark.position,
         false => segment.size(),
     };
-    // Above the mark a changed byte passes for a torn write.
+    // Above the synced position, corruption is indistinguishable from a torn write.
     let position = Some(random.below(end)).filter(|it| *it < end)?;
     let path = partition.reader().files().path(segment.base_offset(), LOG);
     member.disk.flip_bit(&path, position, random.below(8) as u8).ok()?;

@@ -1,5 +1,4 @@
-//! What goes wrong, and how it is put right. Disks fail on one node at a time; what a disk has synced is lost by none but the weak
-//! one.
+//! Injects and heals faults. Only one node's disk fails at a time, and only `lossy_node` loses synced data.
 
 use std::path::Path;
 
@@ -16,10 +15,9 @@ use super::{Clients, Workload};
 use crate::simulation::Random;
 
 impl World {
-    /// The next fault.
-    pub(super) fn fault(&mut self) {
+    pub(super) fn inject_fault(&mut self) {
         if self.options.clients != Clients::Plain && self.random.percent(20) {
-            return self.strike_coordinators();
+            return self.restart_coordinators();
         }
         let count = self.members.len() as u64;
         let id = 1 + self.random.below(count) as i32;
@@ -36,7 +34,7 @@ impl World {
                 self.pause(id, ms);
             }
             4 => {
-                self.say(|| format!("{id} and {other} cannot connect"));
+                self.trace(|| format!("{id} and {other} cannot connect"));
                 self.report.fault("cut off from another");
                 for pair in [(id, other), (other, id)] {
                     self.disconnect(pair);
@@ -44,28 +42,28 @@ impl World {
                 }
             }
             5 => {
-                self.say(|| format!("{id} cannot connect to {other}"));
+                self.trace(|| format!("{id} cannot connect to {other}"));
                 self.report.fault("cut off in one direction");
                 self.disconnect((id, other));
                 self.link((id, other)).is_cut = true;
             }
             6 => {
-                self.say(|| format!("what {id} sends to {other} is swallowed"));
+                self.trace(|| format!("what {id} sends to {other} is swallowed"));
                 self.report.fault("a silent connection");
-                self.link((id, other)).is_silent = true;
+                self.link((id, other)).drops_all = true;
             }
             7 => {
-                self.say(|| format!("large frames from {id} to {other} are swallowed"));
+                self.trace(|| format!("large frames from {id} to {other} are swallowed"));
                 self.report.fault("a connection that swallows large frames");
-                self.link((id, other)).is_narrow = true;
+                self.link((id, other)).drops_large = true;
             }
             8 => {
-                self.say(|| format!("the connection from {id} to {other} breaks"));
+                self.trace(|| format!("the connection from {id} to {other} breaks"));
                 self.report.fault("a connection broken");
                 self.disconnect((id, other));
             }
             9 => {
-                self.say(|| "the network is well".to_owned());
+                self.trace(|| "the network is well".to_owned());
                 self.heal_network();
             }
             10 => {
@@ -74,39 +72,39 @@ impl World {
                     self.stop(id, "lost its power with all others", |member, _| member.cut_power());
                 }
             }
-            11 => self.injure_disk(id),
+            11 => self.inject_disk_fault(id),
             12 => {
-                self.say(|| "the disks are well".to_owned());
+                self.trace(|| "the disks are well".to_owned());
                 self.members.iter_mut().for_each(Member::heal_disk);
             }
             13 => self.set_clock(id),
-            14 => self.damage_a_log(),
+            14 => self.corrupt_random_log(),
             _ => self.lose_disk(id),
         }
     }
 
     pub(super) fn pause(&mut self, id: i32, ms: u64) {
         let until = self.now + ms;
-        self.say(|| format!("node {id} is paused until {until}"));
+        self.trace(|| format!("node {id} is paused until {until}"));
         self.report.fault("paused");
         self.member_mut(id).paused_until = until;
-        self.at(until, Event::Awake(id));
+        self.at(until, Event::Resume(id));
     }
 
-    /// A fault that is aimed at coordinators. They are back soon, with a checkpoint where they were stopped in order.
-    pub(super) fn strike_coordinators(&mut self) {
+    /// Stops the nodes that host coordinators and restarts them quickly. A graceful stop leaves a checkpoint.
+    pub(super) fn restart_coordinators(&mut self) {
         let topic = match self.random.percent(50) {
             true if self.options.clients == Clients::Transactions => TRANSACTION_STATE_TOPIC,
             true => SHARE_GROUP_STATE_TOPIC,
             false => CONSUMER_OFFSETS_TOPIC,
         };
-        let is_orderly = self.random.percent(50);
-        let struck: Vec<i32> = match is_orderly {
+        let is_graceful = self.random.percent(50);
+        let targets: Vec<i32> = match is_graceful {
             true => (1..=self.options.nodes).collect(),
             false => self.leaders_of(topic, 0).iter().map(|(id, _)| *id).collect(),
         };
-        for id in struck {
-            match is_orderly {
+        for id in targets {
+            match is_graceful {
                 true => self.stop(id, "stopped in order", |member, _| member.stop()),
                 false => self.lose_power(id),
             }
@@ -115,19 +113,19 @@ impl World {
         }
     }
 
-    /// A disk is gone, and an empty one takes its place; not before all has been replaced that the last one had, nor where the weak
-    /// node may lose what only it and this one have.
+    /// Replaces a node's disk with an empty one. Skipped until the previous disk loss is fully repaired, and if another
+    /// node is lossy, because the two might hold the only copies of some data.
     pub(super) fn lose_disk(&mut self, id: i32) {
         let Some(controller) = self.controller() else { return };
         let image = controller.image();
         // With tie-breakers every target has three voters, so the first disk may be lost in the middle of a reassignment.
         let may_be_moving =
-            self.options.has_tie_breakers && self.members.iter().all(|it| it.lost_disks == 0 && !it.is_damaged);
+            self.options.has_tie_breakers && self.members.iter().all(|it| it.lost_disks == 0 && !it.is_corrupt);
         let is_whole = |known: &Assignment| (may_be_moving || !known.is_changing()) && known.replicas.len() >= 3;
-        let may_go = self.weak.is_none_or(|weak| weak == id)
-            // That could take an unclean recovery.
+        let may_go = self.lossy_node.is_none_or(|weak| weak == id)
+            // With `write.caching`, a disk loss could require an unclean recovery.
             && self.options.tiered != Some(Workload::Cached)
-            && self.have_all_disks(&image)
+            && self.are_disks_registered(&image)
             && image.topic_count() > 0
             && self.all_know_the_voters()
             && partitions_of(&image).all(|(topic, _, known)| topic == FRAGILE || is_whole(known));
@@ -145,55 +143,60 @@ impl World {
         }
     }
 
-    /// Whether the metadata has its voters, as each node knows that runs: until then none says that it is ready.
+    /// Whether every running node knows that the metadata quorum is complete. No node reports ready before that.
     pub(super) fn all_know_the_voters(&self) -> bool {
         let mut nodes = self.members.iter().filter_map(|member| member.node.as_ref());
-        self.knowing_voters.len() == self.members.len() && nodes.all(|node| node.has_metadata_voters())
+        self.bootstrapped.len() == self.members.len() && nodes.all(|node| node.has_metadata_voters())
     }
 
-    /// Notes who has known the voters. One that went down before may still need the founder's vote.
-    pub(super) fn note_founding(&mut self) {
+    /// Records which nodes have learned the voter set. A node that stopped before that may still need the bootstrap
+    /// node's vote.
+    pub(super) fn track_bootstrap(&mut self) {
         for member in &self.members {
-            if !self.knowing_voters.contains(&member.id)
+            if !self.bootstrapped.contains(&member.id)
                 && member.node.as_ref().is_some_and(|it| it.has_metadata_voters())
             {
-                self.knowing_voters.insert(member.id);
+                self.bootstrapped.insert(member.id);
             }
         }
     }
 
-    /// Whether the cluster knows the disk that each node has now.
-    pub(super) fn have_all_disks(&self, image: &Image) -> bool {
+    /// Whether the metadata has every node's current directory id.
+    pub(super) fn are_disks_registered(&self, image: &Image) -> bool {
         self.members.iter().all(|member| {
             let known = image.broker(member.id).and_then(|broker| broker.directory);
-            member.is_settled() && known.is_some_and(|known| known.id == member.directory())
+            member.is_formatted() && known.is_some_and(|known| known.id == member.directory())
         })
     }
 
-    /// Somebody sets a node's clock, back or right.
+    /// Sets a node's wall clock back, or corrects it.
     fn set_clock(&mut self, id: i32) {
         let back = self.random.percent(60).then(|| self.random.between(1, 7_200_000));
-        self.say(|| format!("the clock of node {id} is set back by {back:?}, or right"));
+        self.trace(|| format!("the clock of node {id} is set back by {back:?}, or right"));
         self.report.fault("a clock that jumps");
         match back {
             Some(ms) => self.member(id).clock.set_back(ms),
-            None => self.member(id).clock.set_right(),
+            None => self.member(id).clock.clear_skew(),
         }
     }
 
-    /// A disk fails some time, or from now on; never those of two nodes. Any may be slow.
-    fn injure_disk(&mut self, id: i32) {
+    /// Injects a transient or lasting disk fault, on at most one node at a time. Any number of disks may be slow.
+    fn inject_disk_fault(&mut self, id: i32) {
         if self.random.percent(30) {
             let slow = self.random.between(5, 400);
-            self.say(|| format!("node {id} has a disk that takes {slow} ms for a sync"));
+            self.trace(|| format!("node {id} has a disk that takes {slow} ms for a sync"));
             self.report.fault("a slow disk");
             self.member_mut(id).sync_ms = slow;
             return;
         }
-        if self.members.iter().any(|member| member.is_ill && member.id != id) {
+        if self
+            .members
+            .iter()
+            .any(|member| member.has_disk_fault && member.id != id)
+        {
             return;
         }
-        let refusals = [
+        let io_errors = [
             Fault::ReadError,
             Fault::ShortRead,
             Fault::NoDescriptor,
@@ -202,25 +205,25 @@ impl World {
             Fault::NoSpace,
         ];
         let syncs = [Fault::SyncDataError, Fault::SyncDirError, Fault::SyncFilesystemError];
-        let is_weak = self.weak == Some(id);
-        let what = self.random.weighted(&[2, 3, 6, if is_weak { 6 } else { 0 }]);
+        let is_lossy = self.lossy_node == Some(id);
+        let what = self.random.weighted(&[2, 3, 6, if is_lossy { 6 } else { 0 }]);
         let times = self.random.between(1, 40) as u32;
-        let (refusal, sync) = (self.random.below(6) as usize, self.random.below(3) as usize);
-        let room = self.random.between(0, 3_000);
+        let (io_error, sync) = (self.random.below(6) as usize, self.random.below(3) as usize);
+        let free_bytes = self.random.between(0, 3_000);
         let member = self.member_mut(id);
-        member.is_ill = true;
+        member.has_disk_fault = true;
         let fault = match what {
             0 => {
                 member.sync_ms = u64::MAX;
                 "a disk that hangs".to_owned()
             }
             1 => {
-                member.fill_disk(room);
+                member.fill_disk(free_bytes);
                 "a full disk".to_owned()
             }
             2 => {
-                member.disk.fail_next(refusals[refusal], Path::new(DATA), times);
-                format!("a disk that answers {:?}", refusals[refusal])
+                member.disk.fail_next(io_errors[io_error], Path::new(DATA), times);
+                format!("a disk that answers {:?}", io_errors[io_error])
             }
             _ => {
                 member.disk.fail_next(syncs[sync], Path::new(DATA), times.min(3));
@@ -228,29 +231,29 @@ impl World {
             }
         };
         self.report.fault(&fault);
-        self.say(|| format!("node {id} has {fault}"));
+        self.trace(|| format!("node {id} has {fault}"));
     }
 
-    /// A machine stops, and is started again before long.
+    /// Cuts a node's power and schedules its restart.
     pub(super) fn lose_power(&mut self, id: i32) {
         self.stop(id, "lost its power", |member, _| member.cut_power());
     }
 
-    /// A process ends, and is started again before long.
+    /// Ends a node's process and schedules its restart.
     pub(super) fn stop(&mut self, id: i32, how: &'static str, stop: impl FnOnce(&mut Member, bool)) {
         if !self.member(id).is_up() {
             return;
         }
-        self.say(|| format!("node {id}: {how}"));
+        self.trace(|| format!("node {id}: {how}"));
         self.report.fault(how);
         self.disconnect_all(id);
         self.transactions.iter_mut().for_each(|it| it.end_process(id));
-        self.assigned.iter_mut().for_each(|it| it.end_process(id));
-        // A write that was reported is over, and no kill cuts it.
+        self.group_workload.iter_mut().for_each(|it| it.end_process(id));
+        // A kill cannot tear a write that was already reported as complete.
         let cut = self.random.percent(50) && self.fragile != Fragile::Cached;
-        let caches = self.member(id).lost_caches;
+        let caches = self.member(id).power_cuts;
         stop(self.member_mut(id), cut);
-        if self.member(id).lost_caches > caches {
+        if self.member(id).power_cuts > caches {
             self.history.cut_power(id);
         }
         let after = self.random.between(1, 3_000);

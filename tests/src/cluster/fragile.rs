@@ -1,6 +1,6 @@
-//! The topic that may lose records: it has `write.caching`, or two replicas; and the operator who founds it anew.
+//! The topic that may lose records, because it has `write.caching` or only two replicas, and its unclean recovery.
 //!
-//! What a power cut may take of it, and what its survivor has to keep, [`check`](super::check) says.
+//! [`check`](super::check) defines what a power cut may lose and what the surviving replica must keep.
 
 use consensus::node_of;
 use node::metadata::Decision;
@@ -9,31 +9,33 @@ use storage::journal::GroupId;
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
-/// Its name; it has one partition.
+/// The topic's name. It has one partition.
 pub(super) const FRAGILE: &str = "d";
 
-/// Why it is fragile.
+/// Why the topic may lose records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fragile {
-    /// Batches count before they are synced.
+    /// Batches are committed before they are synced.
     Cached,
-    /// It needs both of its replicas.
-    OfTwo,
+    /// The quorum needs both replicas.
+    TwoReplicas,
 }
 
 impl World {
-    /// Whether it may have no leader though all nodes run that there are: some replica is lost, and with caching that matters only
-    /// after a power cut.
+    /// Whether the partition may stay leaderless although all remaining nodes run. That takes a lost replica and, with
+    /// `write.caching`, also a power cut.
     pub(super) fn may_need_operator(&self) -> bool {
-        let has_lost = self.gone.is_some() || self.members.iter().any(|it| it.lost_disks > 0 || it.is_damaged);
-        (has_lost || self.weak.is_some()) && (self.fragile == Fragile::OfTwo || self.history.has_power_cuts())
+        let has_lost = self.dead_node.is_some() || self.members.iter().any(|it| it.lost_disks > 0 || it.is_corrupt);
+        (has_lost || self.lossy_node.is_some())
+            && (self.fragile == Fragile::TwoReplicas || self.history.has_power_cuts())
     }
 
-    /// While batches flow, and one node lags a little: some lose their power and are back at once, and another may be killed.
-    pub(super) fn cut_caches(&mut self) -> Result<(), Broken> {
+    /// Under load and with one node lagging, cuts the power of random nodes and restarts them at once. Other nodes may
+    /// be killed.
+    pub(super) fn cut_power_under_load(&mut self) -> Result<(), Broken> {
         let lagging = self.random.between(1, self.options.nodes as u64) as i32;
         if self.random.percent(30) {
-            // Or it alone loses its power, and the leader may stay.
+            // Variant: only this node loses power, so the leader may stay the same.
             self.lose_power(lagging);
             return Ok(());
         }
@@ -54,8 +56,9 @@ impl World {
         Ok(())
     }
 
-    /// Founds it anew, if it has no leader. While things go wrong the operator is rash: those that are given up come back.
-    pub(super) fn recover(&mut self) {
+    /// Runs an unclean recovery if the partition has no leader. In the fault phase this is premature: abandoned
+    /// replicas come back.
+    pub(super) fn recover_uncleanly(&mut self) {
         let Some(controller) = self.controller() else { return };
         let recovered = controller.propose(|image| {
             let decide = || {
@@ -86,9 +89,9 @@ impl World {
             }
         });
         if let Some((replica, member)) = recovered.ok().and_then(|it| it.response) {
-            self.say(|| format!("{replica} is to be founded anew at node {:?}", node_of(member)));
+            self.trace(|| format!("{replica} is to be founded anew at node {:?}", node_of(member)));
             self.report.fault("a partition founded anew");
-            self.history.refound(&replica, member);
+            self.history.record_unclean_recovery(&replica, member);
         }
     }
 }

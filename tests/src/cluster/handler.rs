@@ -14,12 +14,12 @@ use weir_coordinator::error_codes::of_append;
 use weir_coordinator::machine::Machine;
 
 use super::broker::SimulatedBroker;
-use super::stage::{Host, Place, Stage};
+use super::stage::{Host, Stage, TopicPartition};
 
-/// So long it waits.
-const OWN_MS: u64 = 2_000;
+/// How long a handler waits for a commit or for a coordinator's response.
+const HANDLER_TIMEOUT_MS: u64 = 2_000;
 
-/// A node, in a task that ends with it.
+/// Gives a request's task access to its node. The task is dropped when the node stops.
 pub(super) struct Handler<'a, L> {
     pub(super) stage: &'a Rc<Stage<L>>,
     pub(super) id: i32,
@@ -27,26 +27,26 @@ pub(super) struct Handler<'a, L> {
 
 impl<L> Handler<'_, L> {
     /// Appends a batch without verification, and returns its offset once it is committed.
-    pub(super) async fn append(&self, place: &Place, batch: Bytes) -> Result<i64, ResponseError> {
+    pub(super) async fn append(&self, tp: &TopicPartition, batch: Bytes) -> Result<i64, ResponseError> {
         let mut batch = ProducedBatch::new(BatchHeader::parse(&batch).expect("a batch"), batch);
         batch.admitted = Admitted::Unchecked;
-        let partition = self.partition(place)?;
+        let partition = self.partition(tp)?;
         let appended = self.host().node.append(&partition, &batch);
-        self.committed(&partition, appended).await
+        self.await_commit(&partition, appended).await
     }
 
-    /// The offset of a batch, once it is committed.
-    pub(super) async fn committed(
+    /// Waits until the batch is committed, and returns its base offset.
+    pub(super) async fn await_commit(
         &self,
         partition: &Arc<Partition>,
         appended: Result<Append, AppendError>,
     ) -> Result<i64, ResponseError> {
         let appended = appended.map_err(|error| of_append(&error))?;
         let end = appended.end();
-        // It hurries the flush.
+        // Creating a `Commit` requests a prompt flush.
         drop(Commit::new(partition.clone(), end));
         let fate = || Some(partition.fate(end)).filter(|fate| *fate != Fate::Open);
-        match (self.stage.within(OWN_MS, fate).await, appended) {
+        match (self.stage.within(HANDLER_TIMEOUT_MS, fate).await, appended) {
             (Some(Fate::Committed), Append::Written(written)) => Ok(written.header.base_offset),
             (Some(Fate::Committed), Append::Duplicate { base_offset, .. }) => Ok(base_offset),
             _ => Err(ResponseError::NotLeaderOrFollower),
@@ -54,20 +54,20 @@ impl<L> Handler<'_, L> {
     }
 
     pub(super) async fn confirm<M: Machine>(&self, coordinator: &Coordinator<M>) -> Result<(), ResponseError> {
-        self.received(coordinator.confirm()).await
+        self.await_response(coordinator.confirm()).await
     }
 
-    pub(super) async fn received<T>(&self, mut answer: oneshot::Receiver<T>) -> Result<T, ResponseError> {
-        let look = || match answer.try_recv() {
+    pub(super) async fn await_response<T>(&self, mut response: oneshot::Receiver<T>) -> Result<T, ResponseError> {
+        let poll = || match response.try_recv() {
             Err(TryRecvError::Empty) => None,
-            answer => Some(answer.ok()),
+            response => Some(response.ok()),
         };
-        let answer = self.stage.within(OWN_MS, look).await;
-        answer.flatten().ok_or(ResponseError::NotCoordinator)
+        let response = self.stage.within(HANDLER_TIMEOUT_MS, poll).await;
+        response.flatten().ok_or(ResponseError::NotCoordinator)
     }
 
-    pub(super) fn partition(&self, place: &Place) -> Result<Arc<Partition>, ResponseError> {
-        self.host().partition(place).ok_or(ResponseError::NotLeaderOrFollower)
+    pub(super) fn partition(&self, tp: &TopicPartition) -> Result<Arc<Partition>, ResponseError> {
+        self.host().partition(tp).ok_or(ResponseError::NotLeaderOrFollower)
     }
 
     pub(super) fn broker(&self) -> Arc<SimulatedBroker> {
@@ -79,7 +79,7 @@ impl<L> Handler<'_, L> {
     }
 }
 
-/// An error code as a result.
+/// Converts a Kafka error code to a `Result`.
 pub(super) fn result_of(code: i16) -> Result<(), ResponseError> {
     ResponseError::try_from_code(code).map_or(Ok(()), Err)
 }

@@ -1,4 +1,4 @@
-//! Files that go from a leader to a replica that is new, or behind the beginning of its log.
+//! Transfers segment files from a leader to a replica that is new or has fallen behind the leader's log start.
 
 use std::io;
 
@@ -9,29 +9,28 @@ use storage::log::Beginning;
 use super::world::World;
 use crate::simulation::Broken;
 
-/// Bytes that are sent at a time.
-const PIECE: usize = 700;
+const CHUNK_BYTES: usize = 700;
 
-/// A leader's files behind a connection that may break.
+/// Reads a leader's files over a connection that may break.
 struct Connection {
     offer: Offer,
-    /// Pieces that still get through.
-    left: u64,
-    /// Segments that went on where an earlier transfer broke off.
+    /// The number of chunks until the connection breaks.
+    chunks_left: u64,
+    /// The number of segments resumed from an interrupted transfer.
     resumed: u64,
 }
 
 impl Source for Connection {
     fn begins_with(&mut self, segment: usize, beginning: Beginning) -> io::Result<bool> {
-        let is_so = self.offer.begins_with(segment, beginning)?;
-        self.resumed += u64::from(is_so);
-        Ok(is_so)
+        let matches = self.offer.begins_with(segment, beginning)?;
+        self.resumed += u64::from(matches);
+        Ok(matches)
     }
 
-    fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize> {
-        self.left = self.left.checked_sub(1).ok_or(io::ErrorKind::ConnectionReset)?;
-        let len = piece.len().min(PIECE);
-        self.offer.read(segment, position, &mut piece[..len])
+    fn read(&mut self, segment: usize, position: u64, chunk: &mut [u8]) -> io::Result<usize> {
+        self.chunks_left = self.chunks_left.checked_sub(1).ok_or(io::ErrorKind::ConnectionReset)?;
+        let len = chunk.len().min(CHUNK_BYTES);
+        self.offer.read(segment, position, &mut chunk[..len])
     }
 
     fn doubt(&mut self, segment: usize) {
@@ -40,8 +39,8 @@ impl Source for Connection {
 }
 
 impl World {
-    /// Lets a node take over the files that it lacks, if the leader can be reached. The connection may break on the way, and the
-    /// machine may stop.
+    /// Installs a node's missing segments if the leader is reachable. The connection may break or the node may lose
+    /// power midway.
     pub(super) fn install(&mut self, id: i32) -> Result<(), Broken> {
         let Some(node) = self.member(id).node.clone() else {
             return Ok(());
@@ -58,27 +57,29 @@ impl World {
                 true => disk.operations() + self.random.between(1, 80),
                 false => u64::MAX,
             };
-            let left = match self.random.percent(40) {
+            let chunks_left = match self.random.percent(40) {
                 true => self.random.between(1, 12),
                 false => u64::MAX,
             };
             let mut connection = Connection {
                 offer,
-                left,
+                chunks_left,
                 resumed: 0,
             };
             disk.halt_at(stops_at);
             let taken = node.take_over(group, &manifest, &mut connection);
             let has_stopped = disk.operations() >= stops_at;
             disk.halt_at(u64::MAX);
-            self.say(|| format!("{id} takes over files of {group:?} from {leader}: {taken:?}, stopped: {has_stopped}"));
+            self.trace(|| {
+                format!("{id} takes over files of {group:?} from {leader}: {taken:?}, stopped: {has_stopped}")
+            });
             if has_stopped {
                 drop(node);
                 self.report.fault("stopped in the middle of an install");
                 self.lose_power(id);
                 return Ok(());
             }
-            if connection.left == 0 && taken.is_err() {
+            if connection.chunks_left == 0 && taken.is_err() {
                 self.report.fault("a transfer of files broken off");
             }
             if matches!(taken, Ok(true)) {
@@ -87,7 +88,7 @@ impl World {
                     _ => "installs that went on with what was left",
                 });
                 self.history.forget(id);
-                self.check_promises(id)?;
+                self.check_raft_invariants(id)?;
             }
         }
         Ok(())

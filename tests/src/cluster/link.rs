@@ -1,44 +1,43 @@
-//! Connections between nodes: ordered and delayed. They break, and are made anew; what was under way is lost.
+//! Ordered connections between nodes, with delays. If a connection breaks, its in-flight data is lost and it is
+//! re-established.
 
 use bytes::{Buf, Bytes, BytesMut};
 use node::peers::{Frame, LENGTH, Outbox};
 use std::sync::Arc;
 
-/// Frames of more bytes do not get over a narrow path.
-const NARROW: usize = 400;
+/// A link with `drops_large` set drops anything larger than this.
+const MAX_SMALL_BYTES: usize = 400;
 
-/// One way from one node to another.
+/// A one-way link between two nodes.
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    /// While it stands.
+    /// `Some` while connected.
     pub(super) outbox: Option<Arc<Outbox>>,
-    /// Counts the connections.
-    pub(super) number: u64,
-    /// When the newest of what is under way arrives.
-    pub(super) newest: u64,
-    /// Nothing gets through, and nobody is told.
-    pub(super) is_silent: bool,
-    /// Only what is small gets through.
-    pub(super) is_narrow: bool,
+    /// Incremented on each connect and disconnect.
+    pub(super) generation: u64,
+    /// Arrival time of the last packet sent.
+    pub(super) last_arrival: u64,
+    /// All data is dropped silently.
+    pub(super) drops_all: bool,
+    pub(super) drops_large: bool,
     /// No connection can be made.
     pub(super) is_cut: bool,
-    /// Since when the other side acknowledges nothing.
+    /// When the receiver stopped acknowledging data.
     pub(super) stuck_since: Option<u64>,
 }
 
-/// Frames under way.
+/// Frames in flight.
 #[derive(Debug)]
-pub(super) struct Parcel {
+pub(super) struct Packet {
     pub(super) from: i32,
     pub(super) to: i32,
-    /// The connection that carries them.
-    pub(super) number: u64,
+    /// Identifies the connection that carries the frames.
+    pub(super) generation: u64,
     pub(super) bytes: Bytes,
 }
 
 impl Link {
-    /// All that waits to be sent.
-    pub(super) fn take(&self) -> Option<Bytes> {
+    pub(super) fn drain_outbox(&self) -> Option<Bytes> {
         let mut bytes = BytesMut::new();
         let outbox = self.outbox.as_ref()?;
         while outbox.take(&mut bytes) {
@@ -49,9 +48,9 @@ impl Link {
         (!bytes.is_empty()).then(|| bytes.freeze())
     }
 
-    /// Whether bytes that are sent now are lost on the way. What comes after them is, too: they are in order.
-    pub(super) fn swallows(&mut self, len: usize, now: u64) -> bool {
-        if self.is_silent || (self.is_narrow && len > NARROW) {
+    /// Whether bytes sent now are dropped. The stream is ordered, so all later bytes are dropped too.
+    pub(super) fn drops(&mut self, len: usize, now: u64) -> bool {
+        if self.drops_all || (self.drops_large && len > MAX_SMALL_BYTES) {
             self.stuck_since.get_or_insert(now);
         }
         self.stuck_since.is_some()
@@ -59,11 +58,11 @@ impl Link {
 
     /// Whether a connection can be made.
     pub(super) fn is_open(&self) -> bool {
-        !self.is_cut && !self.is_silent
+        !self.is_cut && !self.drops_all
     }
 }
 
-/// The frames in some bytes, which are whole.
+/// Decodes a buffer of complete frames.
 pub(super) fn frames(mut bytes: Bytes) -> impl Iterator<Item = Frame> {
     std::iter::from_fn(move || {
         if bytes.is_empty() {

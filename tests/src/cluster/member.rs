@@ -1,4 +1,4 @@
-//! One node of the cluster: its disk, its clock, and the process, while it runs.
+//! One simulated machine: its disk, its clock and, while running, its broker process.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -16,17 +16,17 @@ use weir_coordinator::group::GroupConfig;
 use super::Options;
 use super::tiering::Process;
 use crate::simulation::{
-    ERRORS, NAME_ERRORS, Random, SimulatedClock, SimulatedSettings, metadata_settings, ring_settings,
+    DIR_SYNC_ERRORS, ERRORS, Random, SimulatedClock, SimulatedSettings, metadata_settings, ring_settings,
 };
 
 pub(super) const DATA: &str = "/data";
 /// A second log directory on the same disk.
 const SECOND: &str = "/second";
-/// Passes of the flusher that are under way at once: as many as it has threads.
-const PASSES_AT_ONCE: usize = 2;
-/// A drain of the ring takes this much longer than a pass.
+/// One concurrent flush pass per flusher thread.
+const MAX_FLUSH_PASSES: usize = 2;
+/// Draining the write-ahead ring takes this much longer than a flush pass.
 const DRAIN_MS: u64 = 10;
-/// How much a clock may be fast or slow, in thousandths.
+/// Maximum clock drift, in parts per thousand.
 const DRIFT: u64 = 50;
 const CLEANER: CleanerSettings = CleanerSettings {
     map_bytes: 24 * 32,
@@ -49,39 +49,36 @@ pub(super) struct Member {
     pub(super) id: i32,
     pub(super) disk: SimulatedDisk,
     pub(super) clock: Arc<SimulatedClock>,
-    /// Thousandths of a millisecond that its clocks count for each that passes.
-    pace: u64,
-    /// Of them, those that do not make a millisecond yet.
-    rest: u64,
+    /// Microseconds on this node's clock per simulated millisecond.
+    clock_rate: u64,
+    /// Elapsed microseconds not yet added to the clock.
+    remainder_us: u64,
     pub(super) node: Option<Arc<Node>>,
     pub(super) coordinators: Option<Arc<Coordinators>>,
     pub(super) tiering: Option<Process>,
     is_tiered: bool,
-    /// Passes of the flusher that wait for the disk: when each began, and whether the disk has done its part.
+    /// In-flight flush passes, each with its start time and whether its sync is done.
     passes: VecDeque<(FlushPass, u64, bool)>,
     has_ring: bool,
     has_second_dir: bool,
-    /// The same of the ring's drain, which has a thread of its own.
+    /// Like `passes`, for the write-ahead ring's drain, which has its own thread.
     drain: Option<(FlushPass, u64, bool)>,
-    /// Counts its processes.
-    pub(super) life: u64,
-    /// Nothing happens on it until then.
+    /// Incremented on each process start.
+    pub(super) incarnation: u64,
     pub(super) paused_until: u64,
-    /// What a sync takes; for ever where the disk hangs.
+    /// Duration of a sync; `u64::MAX` if the disk hangs.
     pub(super) sync_ms: u64,
-    /// Something is wrong with its disk.
-    pub(super) is_ill: bool,
-    /// Its disk has changed what was synced.
-    pub(super) is_damaged: bool,
-    /// Its disk had little room some time.
+    pub(super) has_disk_fault: bool,
+    /// Whether synced data on the disk was corrupted.
+    pub(super) is_corrupt: bool,
+    /// Whether the disk was ever full or nearly full.
     was_full: bool,
-    /// Names were in doubt so often when its power was last cut.
-    name_errors: u64,
-    /// Disks that it has lost.
+    /// The number of failed directory and filesystem syncs, as of the last power cut.
+    dir_sync_errors: u64,
     pub(super) lost_disks: u64,
-    /// How often it has lost what was not synced.
-    pub(super) lost_caches: u64,
-    /// What the cleaner is at.
+    /// How many times the node has lost its unsynced data.
+    pub(super) power_cuts: u64,
+    /// The compaction round in progress.
     cleaning: Option<CleanRound>,
     pub(super) is_cleaner_paused: bool,
 }
@@ -92,8 +89,8 @@ impl Member {
             id,
             disk: new_disk(random),
             clock: Arc::new(SimulatedClock::new()),
-            pace: random.between(1_000 - DRIFT, 1_000 + DRIFT),
-            rest: 0,
+            clock_rate: random.between(1_000 - DRIFT, 1_000 + DRIFT),
+            remainder_us: 0,
             node: None,
             coordinators: None,
             passes: VecDeque::new(),
@@ -102,35 +99,35 @@ impl Member {
             has_ring: options.has_rings,
             has_second_dir: options.has_second_dir,
             drain: None,
-            life: 0,
+            incarnation: 0,
             paused_until: 0,
             sync_ms: 0,
-            is_ill: false,
+            has_disk_fault: false,
             was_full: false,
-            is_damaged: false,
-            name_errors: 0,
+            is_corrupt: false,
+            dir_sync_errors: 0,
             lost_disks: 0,
-            lost_caches: 0,
+            power_cuts: 0,
             cleaning: None,
             is_cleaner_paused: false,
         }
     }
 
-    /// Its disk is gone with all that was on it, and has an empty one in its place.
+    /// Stops the process and replaces the disk with an empty one.
     pub(super) fn lose_disk(&mut self, random: &mut Random) {
         self.end_process();
         self.disk = new_disk(random);
-        (self.sync_ms, self.is_ill, self.was_full, self.name_errors) = (0, false, false, 0);
-        self.is_damaged = false;
+        (self.sync_ms, self.has_disk_fault, self.was_full, self.dir_sync_errors) = (0, false, false, 0);
+        self.is_corrupt = false;
         self.lost_disks += 1;
     }
 
-    /// The id of the data directory on the disk that it has now.
+    /// The id of the data directory on the current disk.
     pub(super) fn directory(&self) -> Uuid {
         Uuid::from_u128((u128::from(self.lost_disks) << 32) + 0xd0 + self.id as u128)
     }
 
-    /// Checkpoints with a pointer need more.
+    /// Tiered runs need a larger disk reserve, because their checkpoints include a remote log pointer.
     pub(super) fn reserve_bytes(&self) -> u64 {
         if self.is_tiered { 100_000 } else { 2_048 }
     }
@@ -139,15 +136,15 @@ impl Member {
         self.node.is_some()
     }
 
-    /// Lets time pass, as its own clocks count it.
+    /// Advances the node's clock, applying its drift.
     pub(super) fn advance(&mut self, ms: u64) {
-        self.rest += ms * self.pace;
-        self.clock.advance(self.rest / 1_000);
-        self.rest %= 1_000;
+        self.remainder_us += ms * self.clock_rate;
+        self.clock.advance(self.remainder_us / 1_000);
+        self.remainder_us %= 1_000;
     }
 
-    /// Notes its place in the cluster, before its first start. `false` where the disk refused.
-    pub(super) fn settle(&self, cluster_id: &str, place: Place) -> bool {
+    /// Writes the node's cluster identity before its first start. Returns `false` on a disk error.
+    pub(super) fn format_disk(&self, cluster_id: &str, place: Place) -> bool {
         let meta = node::Meta {
             cluster_id: cluster_id.to_owned(),
             node_id: self.id,
@@ -156,14 +153,14 @@ impl Member {
         write_meta(&self.disk, Path::new(DATA), &meta).is_ok()
     }
 
-    /// Whether it was ever admitted.
-    pub(super) fn is_settled(&self) -> bool {
+    /// Whether the disk has a cluster identity, which means that the node was admitted.
+    pub(super) fn is_formatted(&self) -> bool {
         read_meta(&self.disk, Path::new(DATA)).is_ok_and(|meta| meta.is_some())
     }
 
-    /// Starts a process on what the disk has; the error where it does not start.
+    /// Starts a broker process from the disk's current contents.
     pub(super) fn start(&mut self, cluster_id: &str) -> Result<(), String> {
-        self.life += 1;
+        self.incarnation += 1;
         let open = OpenNode {
             disk: Arc::new(self.disk.clone()),
             data_dir: PathBuf::from(DATA),
@@ -182,7 +179,9 @@ impl Member {
         }
         let node = open.run_with(further).map_err(|error| error.to_string())?;
         if self.has_ring {
-            node.use_rings(ring_settings((self.life << 32) + self.life * 7 + self.id as u64));
+            node.use_rings(ring_settings(
+                (self.incarnation << 32) + self.incarnation * 7 + self.id as u64,
+            ));
         }
         if !self.is_tiered {
             let coordinators = Arc::new(self.coordinators_of(&node));
@@ -205,15 +204,15 @@ impl Member {
             transactions: super::transactions::config(),
             limits: Arc::default(),
         };
-        let life = (u128::from(self.life) << 72) | ((self.id as u128) << 64);
+        let life = (u128::from(self.incarnation) << 72) | ((self.id as u128) << 64);
         let count = AtomicU64::new(0);
         let uuid = move || Uuid::from_u128(life | u128::from(count.fetch_add(1, Ordering::Relaxed)));
         Coordinators::new(node, settings, Arc::new(uuid))
     }
 
-    /// What the flusher's threads do, and those that follow partitions. A sync ends when the disk is done with it. Whether
-    /// there may have been anything to do.
-    pub(super) fn work(&mut self, now: u64, random: &mut Random) -> bool {
+    /// Does the work of the flusher and partition subscriber threads. A sync completes after `sync_ms`. Returns whether
+    /// any work may have been done.
+    pub(super) fn run_background_work(&mut self, now: u64, random: &mut Random) -> bool {
         let Some(node) = self.node.clone() else { return false };
         let had_passes = !self.passes.is_empty();
         let (flusher, sync_ms) = (node.flusher(), self.sync_ms);
@@ -243,10 +242,10 @@ impl Member {
         if sync_ms == 0 {
             return node.go_on() || had_passes || self.has_second_dir;
         }
-        if self.passes.len() < PASSES_AT_ONCE
+        if self.passes.len() < MAX_FLUSH_PASSES
             && let Some(mut pass) = flusher.begin()
         {
-            // What is written meanwhile may be synced with it, and does not count yet.
+            // Later writes may or may not be synced by this pass, but do not count as durable yet.
             let is_synced = random.percent(50);
             if is_synced {
                 flusher.sync(&mut pass);
@@ -257,8 +256,7 @@ impl Member {
         true
     }
 
-    /// What is done now and then.
-    pub(super) fn housekeep(&mut self, random: &mut Random) {
+    pub(super) fn run_maintenance(&mut self, random: &mut Random) {
         let Some(node) = &self.node else { return };
         node.tick();
         node.housekeep();
@@ -274,29 +272,28 @@ impl Member {
             }
             node.scrubber().run(random.between(1, 2_000), 0);
         }
-        // A tombstone goes only in the second round over it, which has to race with uploads.
+        // A tombstone is removed only by its second compaction round, which must race with uploads.
         if (is_due || (self.is_tiered && random.percent(50))) && !self.is_cleaner_paused {
             let round = self.cleaning.take().or_else(|| node.cleaner().begin(&CLEANER));
             self.cleaning = round.and_then(|round| node.cleaner().step(round, random.between(500, 20_000)).0);
         }
     }
 
-    fn struck(&self, faults: &[Fault]) -> u64 {
+    fn count_faults(&self, faults: &[Fault]) -> u64 {
         let counts = self.disk.fault_counts();
         faults.iter().filter_map(|fault| counts.get(fault)).sum()
     }
 
-    /// How often its disk has refused something.
-    pub(super) fn refusals(&self) -> u64 {
-        self.struck(&ERRORS)
+    pub(super) fn disk_errors(&self) -> u64 {
+        self.count_faults(&ERRORS)
     }
 
-    /// Whether it ever had reason to refuse anything.
-    pub(super) fn has_refused(&self) -> bool {
-        self.was_full || self.refusals() > 0
+    /// Whether the disk was ever full or returned an error.
+    pub(super) fn had_disk_errors(&self) -> bool {
+        self.was_full || self.disk_errors() > 0
     }
 
-    /// So many bytes are free on the disk, and no more.
+    /// Shrinks the disk so that exactly `free` bytes remain.
     pub(super) fn fill_disk(&mut self, free: u64) {
         self.was_full = true;
         let all = u64::MAX / 2;
@@ -305,11 +302,11 @@ impl Member {
         self.disk.set_capacity(Some(used + free));
     }
 
-    /// The disk works again, and has room.
+    /// Clears all disk faults and the capacity limit.
     pub(super) fn heal_disk(&mut self) {
         self.disk.clear_faults();
         self.disk.set_capacity(None);
-        (self.sync_ms, self.is_ill) = (0, false);
+        (self.sync_ms, self.has_disk_fault) = (0, false);
     }
 
     fn end_process(&mut self) {
@@ -320,7 +317,7 @@ impl Member {
         (self.coordinators, self.node) = (None, None);
     }
 
-    /// The process stops in order.
+    /// Shuts the process down gracefully.
     pub(super) fn stop(&mut self) {
         if let Some(node) = &self.node {
             for (mut pass, _, is_synced) in self.passes.drain(..).chain(self.drain.take()) {
@@ -338,9 +335,9 @@ impl Member {
         self.kill(false);
     }
 
-    /// A filesystem whose names are in doubt takes no writes before the machine starts anew.
+    /// After a failed directory sync, a filesystem rejects writes until a reboot, so the kill becomes a power cut.
     pub(super) fn kill(&mut self, cut_last_write: bool) {
-        if self.struck(&NAME_ERRORS) > self.name_errors {
+        if self.count_faults(&DIR_SYNC_ERRORS) > self.dir_sync_errors {
             return self.cut_power();
         }
         self.end_process();
@@ -348,8 +345,8 @@ impl Member {
     }
 
     pub(super) fn cut_power(&mut self) {
-        self.lost_caches += 1;
-        self.name_errors = self.struck(&NAME_ERRORS);
+        self.power_cuts += 1;
+        self.dir_sync_errors = self.count_faults(&DIR_SYNC_ERRORS);
         self.end_process();
         self.disk.crash(CrashOptions {
             data: Keep::Random,

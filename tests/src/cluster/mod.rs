@@ -1,14 +1,15 @@
-//! Several nodes in one thread, with simulated disks, clocks and connections, under one seeded queue of events.
+//! Runs several nodes on one thread, with simulated disks, clocks and connections, driven by one seeded event queue.
 //!
-//! The nodes are the broker's own code, without its sockets. Producers write to whoever leads; everything fails, alone and
-//! together: nodes are killed, lose their power, are cut off and paused; disks refuse and hang; connections delay and break. A
-//! majority of each partition's replicas keeps its disk, but for one topic that is [`fragile`].
+//! The nodes run the real broker code without sockets. Producers write to the leaders while faults are injected, alone
+//! and combined: kills, power loss, network partitions, pauses, disk errors and stalls, delayed and broken connections.
+//! A majority of each partition's replicas keep their disks, except for the [`fragile`] topic.
 //!
-//! Checked all along: one leader in a term; what one node shows as committed at an offset, all do; what was acknowledged stays,
-//! once; no producer id is given twice. When the faults are over, all take batches again, and become equal.
+//! Checked continuously: one leader per term; all nodes agree on committed batches; each acknowledged batch is stored
+//! exactly once; no producer id is allocated twice. After the faults end, all partitions must accept writes and their
+//! replicas must converge.
 //!
-//! [`transactions`] and [`groups`] have runs of their own, with the same faults. In those of [`plots`] the faults follow a plan.
-//! The [`combined`] runs mix all features, and most of them have the clients and checks of [`tiering`].
+//! [`transactions`] and [`groups`] have separate runs with the same faults. [`plots`] has scripted fault scenarios. The
+//! [`combined`] runs mix all features, and most of them use the clients and checks of [`tiering`].
 
 mod admin;
 mod answers;
@@ -44,18 +45,17 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::simulation::{Broken, Report, Violation};
-pub use plots::Plot;
+pub use plots::Scenario;
 pub use tiering::Workload;
 use world::World;
 
-/// What a run is.
+/// The configuration of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// Nodes.
     pub nodes: i32,
-    /// Replicas of each partition, in the beginning.
+    /// Initial replication factor.
     pub replicas: usize,
-    /// Whether replicas move from node to node all the time.
+    /// Whether partitions are reassigned continuously.
     pub moves: bool,
     /// Whether small flushes go into write-ahead rings.
     pub has_rings: bool,
@@ -65,50 +65,51 @@ pub struct Options {
     pub rebalances: bool,
     /// Whether the nodes have racks, roles and a list of voters, and an operator changes the voters.
     pub has_quorum: bool,
-    /// Whether the metadata is snapshotted and trimmed all the time.
+    /// Whether the metadata log is snapshotted and trimmed continuously.
     pub has_snapshots: bool,
     /// Whether nodes have a second log directory. Its id is random, so the trace hash of such a run varies.
     pub has_second_dir: bool,
-    /// Whether the cluster is at level 2, nodes stop as a broker does, and a rolling restart follows the faults.
+    /// Whether the cluster is at feature level 2, nodes use controlled shutdown, and a rolling restart follows the
+    /// faults.
     pub restarts: bool,
     /// The kind of topic, if the run has a model of its records and a remote store.
     pub tiered: Option<Workload>,
-    /// Who uses the cluster.
     pub clients: Clients,
-    /// What goes wrong, where that is not left to chance.
-    pub plot: Option<Plot>,
-    /// Simulated milliseconds with faults.
+    /// A scripted fault scenario that replaces the random faults.
+    pub scenario: Option<Scenario>,
+    /// Duration of the fault phase, in simulated time.
     pub faulty_ms: u64,
     /// Whether every event is printed to standard error.
     pub is_verbose: bool,
 }
 
-/// Who uses the cluster in a run.
+/// The client workload of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Clients {
     /// Producers, and groups that only commit offsets.
     Plain,
     /// Transactional producers, and consumers of both isolation levels.
     Transactions,
-    /// Members of the groups that the coordinator assigns for.
+    /// Members of groups with server-side assignment.
     Groups,
 }
 
-/// The seeds from this one on are runs with transactions.
+/// First seed of the runs with transactions.
 pub const FIRST_WITH_TRANSACTIONS: u64 = 1_000_000_000;
-/// Those from this one on play the plots, in turn.
-pub const FIRST_WITH_PLOT: u64 = 2_000_000_000;
-/// Those from this one on are runs with the members of groups.
+/// First seed of the runs that cycle through the scripted scenarios.
+pub const FIRST_WITH_SCENARIO: u64 = 2_000_000_000;
+/// First seed of the runs with group members.
 pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
-/// The billion seeds from this one on have two replicas of each partition, and orderly restarts.
+/// First seed of the runs with replication factor 2 and graceful restarts.
 pub const FIRST_WITH_RESTARTS: u64 = 9_000_000_000;
-/// The seeds from this one on combine random subsets of all features, operator actions and faults.
+/// First seed of the runs that combine random subsets of all features, operator actions and faults.
 pub const FIRST_COMBINED: u64 = 10_000_000_000;
-/// So many runs with groups are run where nobody says how many.
+/// Default number of seeds for the runs with group members.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
-    /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
+    /// The default options for a seed: three nodes, four nodes with reassignments, or five nodes with replication
+    /// factor 5.
     pub fn of(seed: u64) -> Self {
         if seed >= FIRST_COMBINED {
             return combined::options(seed);
@@ -116,10 +117,13 @@ impl Options {
         if seed >= FIRST_WITH_RESTARTS {
             return restarts::options(seed);
         }
-        if let Some(turn) = seed.checked_sub(FIRST_WITH_PLOT).filter(|_| seed < FIRST_WITH_GROUPS) {
+        if let Some(index) = seed
+            .checked_sub(FIRST_WITH_SCENARIO)
+            .filter(|_| seed < FIRST_WITH_GROUPS)
+        {
             return Options {
                 nodes: 4,
-                plot: Some(Plot::ALL[turn as usize % Plot::ALL.len()]),
+                scenario: Some(Scenario::ALL[index as usize % Scenario::ALL.len()]),
                 ..Options::default()
             };
         }
@@ -138,7 +142,7 @@ impl Options {
         }
     }
 
-    /// The topics that stay, and how many partitions each has.
+    /// The permanent topics and their partition counts.
     fn topics(&self) -> &'static [(&'static str, i32)] {
         if let Some(workload) = self.tiered {
             return workload.topics();
@@ -166,30 +170,31 @@ impl Default for Options {
             has_second_dir: false,
             tiered: None,
             clients: Clients::Plain,
-            plot: None,
+            scenario: None,
             faulty_ms: 8_000,
             is_verbose: false,
         }
     }
 }
 
-/// What [`seeds`](crate::seeds) wants: runs a seed that is counted from `first`, and prints what happens if told to.
+/// Returns a runner for [`seeds`](crate::seeds). Its arguments are a seed relative to `first`, and whether to print the
+/// trace.
 pub fn run_from(first: u64) -> impl Fn(u64, bool) -> Result<Report, Violation> {
-    move |place, is_verbose| {
+    move |index, is_verbose| {
         let options = Options {
             is_verbose,
-            ..Options::of(first + place)
+            ..Options::of(first + index)
         };
-        run(first + place, options)
+        run(first + index, options)
     }
 }
 
 /// Runs one seed.
 pub fn run(seed: u64, options: Options) -> Result<Report, Violation> {
     let mut world = World::new(seed, options);
-    // Replicas catch their own panics; any other is told with its seed as well.
-    let lived = catch_unwind(AssertUnwindSafe(|| world.live()));
-    match lived.unwrap_or_else(|_| Err(Broken::new("nothing panics", "see the message above"))) {
+    // Replicas catch their own panics. Any other panic is caught here, to report it with its seed.
+    let result = catch_unwind(AssertUnwindSafe(|| world.run()));
+    match result.unwrap_or_else(|_| Err(Broken::new("nothing panics", "see the message above"))) {
         Ok(()) => Ok(world.into_report()),
         Err(Broken { invariant, detail }) => Err(Violation {
             replay: format!("cargo run --release -p weir-tests --bin simulate -- --one {seed} --trace"),

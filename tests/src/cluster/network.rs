@@ -1,31 +1,31 @@
-//! What nodes send each other, and who is connected to whom.
+//! Message delivery and connection management between nodes.
 
 use consensus::PeerMessage;
 use node::peers::Frame;
 
-use super::link::{Parcel, frames};
+use super::link::{Packet, frames};
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
-/// A connection whose bytes are not acknowledged for so long is given up.
-const UNACKNOWLEDGED_MS: u64 = 3_000;
-/// A message with fewer is never shortened.
-const MANY_ENTRIES: u64 = 10;
+/// A connection is closed if its data stays unacknowledged for this long.
+const TCP_TIMEOUT_MS: u64 = 3_000;
+/// A Raft message with fewer entries is never truncated.
+const MIN_ENTRIES_TO_TRUNCATE: u64 = 10;
 
 impl World {
     pub(super) fn send_all(&mut self) {
         (1..=self.options.nodes).for_each(|id| self.send(id));
     }
 
-    /// Sends what a node has to say.
+    /// Sends a node's queued frames.
     pub(super) fn send(&mut self, from: i32) {
         for to in 1..=self.options.nodes {
             let now = self.now;
             let Some(link) = self.links.get_mut(&(from, to)) else {
                 continue;
             };
-            let Some(bytes) = link.take() else { continue };
-            if link.swallows(bytes.len(), now) {
+            let Some(bytes) = link.drain_outbox() else { continue };
+            if link.drops(bytes.len(), now) {
                 self.report.outcome("parcels that were swallowed");
                 continue;
             }
@@ -34,87 +34,88 @@ impl World {
                 false => self.random.between(0, 4),
             };
             let link = self.link((from, to));
-            link.newest = link.newest.max(now + delay);
-            let (arrival, number) = (link.newest, link.number);
-            let parcel = Parcel {
+            link.last_arrival = link.last_arrival.max(now + delay);
+            let (arrival, generation) = (link.last_arrival, link.generation);
+            let packet = Packet {
                 from,
                 to,
-                number,
+                generation,
                 bytes,
             };
-            self.at(arrival, Event::Deliver(parcel));
+            self.at(arrival, Event::Deliver(packet));
         }
     }
 
-    pub(super) fn deliver(&mut self, parcel: Parcel) -> Result<(), Broken> {
-        if self.link((parcel.from, parcel.to)).number != parcel.number {
+    pub(super) fn deliver(&mut self, packet: Packet) -> Result<(), Broken> {
+        if self.link((packet.from, packet.to)).generation != packet.generation {
             return Ok(());
         }
-        let paused_until = self.member(parcel.to).paused_until;
+        let paused_until = self.member(packet.to).paused_until;
         if paused_until > self.now {
-            // The system keeps it.
-            self.at(paused_until, Event::Deliver(parcel));
+            // The kernel buffers the data while the process is paused.
+            self.at(paused_until, Event::Deliver(packet));
             return Ok(());
         }
-        let Parcel { from, to, bytes, .. } = parcel;
+        let Packet { from, to, bytes, .. } = packet;
         let mut frames: Vec<_> = frames(bytes).collect();
-        frames.retain(|frame| !matches!(frame, Frame::Raft(group, _) if self.unheard.contains(&(to, *group))));
+        frames.retain(|frame| !matches!(frame, Frame::Raft(group, _) if self.blocked_groups.contains(&(to, *group))));
         for frame in &mut frames {
             if let Frame::Raft(group, message) = frame {
-                self.promises.hear(*group, message);
-                self.shorten(message);
+                self.raft_checker.record_vote(*group, message);
+                self.truncate_entries(message);
             }
         }
         self.with_node(to, |node| node.receive_all(from, frames.into_iter()))
     }
 
-    /// Logs are so small here that one message takes all that a replica lacks. This makes it the first of several, whose others are lost.
-    fn shorten(&mut self, PeerMessage { message, .. }: &mut PeerMessage) {
+    /// Simulated logs are so small that one message catches a replica up. Truncating it simulates the first of several
+    /// messages, with the rest lost.
+    fn truncate_entries(&mut self, PeerMessage { message, .. }: &mut PeerMessage) {
         let count = message.entries.len() as u64;
-        if count < MANY_ENTRIES || !self.random.percent(40) {
+        if count < MIN_ENTRIES_TO_TRUNCATE || !self.random.percent(40) {
             return;
         }
         self.report.fault("a catch-up in several messages");
-        // Batches that no entry names are passed over.
+        // The receiver ignores batches that no entry refers to.
         let kept = self.random.between(1, count - 1) as usize;
         message.entries.truncate(kept);
     }
 
-    /// Makes the connections that can be made, and ends those that are given up.
+    /// Closes timed-out connections and opens all possible ones.
     pub(super) fn connect(&mut self) {
         for from in 1..=self.options.nodes {
             for to in (1..=self.options.nodes).filter(|to| *to != from) {
                 let now = self.now;
                 let link = self.link((from, to));
-                if link.stuck_since.is_some_and(|since| now >= since + UNACKNOWLEDGED_MS) {
+                if link.stuck_since.is_some_and(|since| now >= since + TCP_TIMEOUT_MS) {
                     self.disconnect((from, to));
                 }
-                let can_be = self.link((from, to)).is_open() && self.member(to).is_up();
-                let Some(node) = self.member(from).node.clone().filter(|_| can_be) else {
+                let can_connect = self.link((from, to)).is_open() && self.member(to).is_up();
+                let Some(node) = self.member(from).node.clone().filter(|_| can_connect) else {
                     continue;
                 };
                 let link = self.link((from, to));
                 if link.outbox.is_none() {
                     link.outbox = Some(node.connect_peer(to));
-                    link.number += 1;
+                    link.generation += 1;
                     link.stuck_since = None;
                 }
             }
         }
     }
 
-    /// A connection breaks: what is under way is lost.
+    /// Breaks a connection, dropping its in-flight data.
     pub(super) fn disconnect(&mut self, (from, to): (i32, i32)) {
         let node = self.member(from).node.clone();
         let link = self.link((from, to));
-        link.number += 1;
+        link.generation += 1;
         link.stuck_since = None;
         if let (Some(outbox), Some(node)) = (link.outbox.take(), node) {
             node.disconnect_peer(to, &outbox);
         }
     }
 
-    /// A process is gone: the others find out at once, and that it refuses connections.
+    /// Closes a dead process's connections. Its peers notice at once, and see that reconnecting is refused.
     pub(super) fn disconnect_all(&mut self, id: i32) {
         for other in (1..=self.options.nodes).filter(|other| *other != id) {
             self.disconnect((id, other));
@@ -125,13 +126,13 @@ impl World {
         }
     }
 
-    /// All can reach each other again. What was swallowed came late, in order, or is lost with its connection.
+    /// Removes all network faults. Connections that dropped data are reset.
     pub(super) fn heal_network(&mut self) {
-        self.unheard.clear();
+        self.blocked_groups.clear();
         let pairs: Vec<_> = self.links.keys().copied().collect();
         for pair in pairs {
             let link = self.link(pair);
-            (link.is_cut, link.is_silent, link.is_narrow) = (false, false, false);
+            (link.is_cut, link.drops_all, link.drops_large) = (false, false, false);
             if link.stuck_since.is_some() {
                 self.disconnect(pair);
             }

@@ -1,4 +1,4 @@
-//! Consumers that commit offsets, each commit a larger number than the one before, and ask for what is committed.
+//! Consumers that commit increasing offsets and fetch the committed offsets.
 
 use std::sync::Arc;
 
@@ -14,46 +14,43 @@ use weir_coordinator::group::Response;
 use super::world::World;
 use crate::simulation::Broken;
 
-const NEVER_BACK: &str = "a group's committed offset never goes back";
+const OFFSETS_MONOTONIC: &str = "a group's committed offset never goes back";
 const GROUPS: usize = 2;
 const COMMIT_VERSION: i16 = 8;
 
-/// What one group knows.
+/// Bounds on one group's committed offset.
 #[derive(Debug, Default, Clone, Copy)]
 struct Group {
     /// The last offset that was sent.
     sent: i64,
-    /// The highest that was acknowledged, or shown.
-    least: i64,
+    /// The highest offset acknowledged or fetched so far.
+    lower_bound: i64,
 }
 
-/// A request that is not answered yet.
-struct Asked {
+struct PendingRequest {
     node: i32,
-    life: u64,
+    incarnation: u64,
     group: usize,
-    /// What is committed; or, of a question, the least that has to be answered.
+    /// For a commit, the offset. For a fetch, the lowest valid result.
     offset: i64,
     coordinator: Arc<Coordinator>,
     answer: Answer,
-    /// What is committed, as soon as the coordinator knows that it is one still.
-    doubted: Option<(Response, oneshot::Receiver<()>)>,
+    /// A fetch response that is held until the coordinator confirms its leadership.
+    unconfirmed: Option<(Response, oneshot::Receiver<()>)>,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Groups {
     groups: [Group; GROUPS],
-    asked: Vec<Asked>,
+    pending: Vec<PendingRequest>,
     /// Commits that were acknowledged.
     pub(super) acknowledged: u64,
 }
 
 impl World {
-    /// Commits the next offset of some group, or asks for what is committed, where a coordinator says that it serves. With a node only
-    /// that one is asked.
-    pub(super) fn ask_for_offsets(&mut self, only: Option<i32>) -> Result<(), Broken> {
-        self.hear_groups()?;
+    /// Commits or fetches a random group's offset at a serving coordinator. If `only` is set, fetches from that node.
+    pub(super) fn send_offset_request(&mut self, only: Option<i32>) -> Result<(), Broken> {
+        self.poll_offset_requests()?;
         let group = self.random.below(GROUPS as u64) as usize;
         let name = format!("group-{group}");
         let now = self.now;
@@ -63,10 +60,10 @@ impl World {
             let coordinator = member.coordinators.as_ref()?.find(&name).ok()?;
             coordinator
                 .is_serving()
-                .then_some((member.id, member.life, coordinator))
+                .then_some((member.id, member.incarnation, coordinator))
         });
         let serving: Vec<_> = serving.collect();
-        let Some((node, life, coordinator)) = self.random.pick(&serving).cloned() else {
+        let Some((node, incarnation, coordinator)) = self.random.pick(&serving).cloned() else {
             return Ok(());
         };
         let is_commit = only.is_none() && self.random.percent(60);
@@ -74,65 +71,65 @@ impl World {
         let (offset, answer) = match is_commit {
             true => {
                 known.sent += 1;
-                let request = commit(&name, known.sent);
+                let request = commit_request(&name, known.sent);
                 let answer = coordinator.call_for(&name, |shard, token, now| {
                     shard.offset_commit(token, COMMIT_VERSION, &request, now);
                 });
                 (known.sent, answer)
             }
             false => {
-                let request = question(&name);
+                let request = fetch_request(&name);
                 let answer = coordinator.call(|shard, token, now| shard.offset_fetch(token, &request, false, now));
-                (known.least, answer)
+                (known.lower_bound, answer)
             }
         };
         if let Ok(answer) = answer {
-            self.say(|| match is_commit {
+            self.trace(|| match is_commit {
                 true => format!("{name} commits {offset} at node {node}"),
                 false => format!("{name} asks node {node}, and has seen {offset}"),
             });
-            self.groups.asked.push(Asked {
+            self.groups.pending.push(PendingRequest {
                 node,
-                life,
+                incarnation,
                 group,
                 offset,
                 coordinator,
                 answer,
-                doubted: None,
+                unconfirmed: None,
             });
         }
-        self.hear_groups()
+        self.poll_offset_requests()
     }
 
-    fn hear_groups(&mut self) -> Result<(), Broken> {
-        for mut asked in std::mem::take(&mut self.groups.asked) {
-            let member = self.member(asked.node);
-            if member.life != asked.life || !member.is_up() {
+    fn poll_offset_requests(&mut self) -> Result<(), Broken> {
+        for mut pending in std::mem::take(&mut self.groups.pending) {
+            let member = self.member(pending.node);
+            if member.incarnation != pending.incarnation || !member.is_up() {
                 continue;
             }
             if member.paused_until > self.now {
-                self.groups.asked.push(asked);
+                self.groups.pending.push(pending);
                 continue;
             }
-            if asked.doubted.is_none() {
-                match asked.answer.try_recv() {
+            if pending.unconfirmed.is_none() {
+                match pending.answer.try_recv() {
                     Ok(response @ Response::OffsetFetch(_)) => {
-                        asked.doubted = Some((response, asked.coordinator.confirm()));
+                        pending.unconfirmed = Some((response, pending.coordinator.confirm()));
                     }
-                    Ok(response) => self.hear_offset(&asked, &response)?,
+                    Ok(response) => self.check_offset_response(&pending, &response)?,
                     Err(TryRecvError::Empty) => {
-                        self.groups.asked.push(asked);
+                        self.groups.pending.push(pending);
                         continue;
                     }
                     Err(TryRecvError::Closed) => {}
                 }
             }
-            if let Some((response, mut confirmed)) = asked.doubted.take() {
+            if let Some((response, mut confirmed)) = pending.unconfirmed.take() {
                 match confirmed.try_recv() {
-                    Ok(()) => self.hear_offset(&asked, &response)?,
+                    Ok(()) => self.check_offset_response(&pending, &response)?,
                     Err(TryRecvError::Empty) => {
-                        asked.doubted = Some((response, confirmed));
-                        self.groups.asked.push(asked);
+                        pending.unconfirmed = Some((response, confirmed));
+                        self.groups.pending.push(pending);
                     }
                     Err(TryRecvError::Closed) => self.report.outcome("coordinators that were none any more"),
                 }
@@ -141,31 +138,31 @@ impl World {
         Ok(())
     }
 
-    fn hear_offset(&mut self, asked: &Asked, response: &Response) -> Result<(), Broken> {
-        let Asked {
+    fn check_offset_response(&mut self, pending: &PendingRequest, response: &Response) -> Result<(), Broken> {
+        let PendingRequest {
             group, offset, node, ..
-        } = *asked;
+        } = *pending;
         match response {
             Response::OffsetCommit(response) if response.topics[0].partitions[0].error_code == 0 => {
                 self.report.outcome("offsets committed");
                 self.groups.acknowledged += 1;
                 let known = &mut self.groups.groups[group];
-                known.least = known.least.max(offset);
+                known.lower_bound = known.lower_bound.max(offset);
             }
             Response::OffsetFetch(response) if response.error_code == 0 => {
                 self.report.outcome("offsets asked for");
-                let shown = response.topics[0].partitions[0].committed_offset.max(0);
+                let fetched = response.topics[0].partitions[0].committed_offset.max(0);
                 let known = &mut self.groups.groups[group];
-                if shown < offset || shown > known.sent {
+                if fetched < offset || fetched > known.sent {
                     let sent = known.sent;
                     return Err(Broken::new(
-                        NEVER_BACK,
+                        OFFSETS_MONOTONIC,
                         format!(
-                            "group-{group}: node {node} answers {shown} after {offset}, and {sent} was the last sent"
+                            "group-{group}: node {node} answers {fetched} after {offset}, and {sent} was the last sent"
                         ),
                     ));
                 }
-                known.least = known.least.max(shown);
+                known.lower_bound = known.lower_bound.max(fetched);
             }
             _ => self.report.outcome("groups' requests refused"),
         }
@@ -173,7 +170,7 @@ impl World {
     }
 }
 
-pub(super) fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
+pub(super) fn commit_request(group: &str, offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
         .with_committed_offset(offset)
@@ -187,7 +184,7 @@ pub(super) fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
         .with_topics(vec![topic])
 }
 
-pub(super) fn question(group: &str) -> OffsetFetchRequestGroup {
+pub(super) fn fetch_request(group: &str) -> OffsetFetchRequestGroup {
     let topics = OffsetFetchRequestTopics::default()
         .with_name(topic())
         .with_partition_indexes(vec![0]);

@@ -22,12 +22,12 @@ use super::broker::Call;
 use super::handler::Handler;
 use super::stage::Stage;
 
-/// When a connection without a response usually breaks. Some never do, which leaves it to the broker's own timeouts.
+/// Most connections break after this long without a response. Some never do, to exercise the broker's own timeouts.
 const CONNECTION_TIMEOUT_MS: u64 = 600;
 const NEVER_MS: u64 = 1 << 40;
 const WELL_FORMED: &str = "brokers exchange well-formed messages";
 
-/// Where the first response goes. Empty once the connection is closed.
+/// The sender for the first response. `None` after the connection closes.
 type Connection = Rc<RefCell<Option<oneshot::Sender<Bytes>>>>;
 
 fn is_closed(connection: &Connection) -> bool {
@@ -35,13 +35,13 @@ fn is_closed(connection: &Connection) -> bool {
 }
 
 impl<L: 'static> Stage<L> {
-    /// Completes a call of the node `from`.
+    /// Executes a call made by node `from`.
     pub(super) async fn complete(self: Rc<Self>, from: i32, call: Call) {
         match call {
             Call::Request(to, request, sender) => self.exchange(from, to, request, sender).await,
             Call::ProducerId(sender) => {
                 self.sleep(self.between(0, 20)).await;
-                if !self.mishap(10) {
+                if !self.fault_chance(10) {
                     _ = sender.send(self.new_producer_id());
                 }
             }
@@ -56,38 +56,39 @@ impl<L: 'static> Stage<L> {
             }
             return;
         }
-        let Some(life) = self.host(to).map(|host| host.life) else {
+        let Some(incarnation) = self.host(to).map(|host| host.incarnation) else {
             return;
         };
         let connection = Rc::new(RefCell::new(Some(sender)));
-        let duplicate_after_ms = self.mishap(6).then(|| self.between(0, 150));
+        let duplicate_after_ms = self.fault_chance(6).then(|| self.between(0, 150));
         for after_ms in [0].into_iter().chain(duplicate_after_ms) {
             let (stage, request, connection) = (self.clone(), request.clone(), connection.clone());
-            self.spawn(Some((to, life)), async move {
+            self.spawn(Some((to, incarnation)), async move {
                 stage.sleep(after_ms).await;
                 let handler = Handler { stage: &stage, id: to };
-                if stage.travel(Some((from, to))).await
+                if stage.transmit(Some((from, to))).await
                     && let Some(response) = handler.serve_peer(&request, is_closed(&connection)).await
-                    && stage.travel(Some((to, from))).await
+                    && stage.transmit(Some((to, from))).await
                     && let Some(sender) = connection.take()
                 {
                     _ = sender.send(response);
                 }
             });
         }
-        let timeout_ms = if self.mishap(15) {
+        let timeout_ms = if self.fault_chance(15) {
             NEVER_MS
         } else {
             CONNECTION_TIMEOUT_MS
         };
-        let has_ended = || is_closed(&connection) || self.host(to).is_none_or(|host| host.life != life);
+        let has_ended = || is_closed(&connection) || self.host(to).is_none_or(|host| host.incarnation != incarnation);
         self.within(timeout_ms, || has_ended().then_some(())).await;
         connection.take();
     }
 }
 
 impl<L> Handler<'_, L> {
-    /// The response frame, or `None` if the request is dropped. `is_late`: its sender no longer waits.
+    /// Returns the response frame, or `None` if the request is dropped. `is_late` means that the sender has stopped
+    /// waiting.
     async fn serve_peer(&self, request: &PeerRequest, is_late: bool) -> Option<Bytes> {
         let (broker, mut body, mut response) = (self.broker(), request.frame.clone(), BytesMut::new());
         let header = RequestHeader::decode(&mut body).expect(WELL_FORMED);
@@ -99,11 +100,12 @@ impl<L> Handler<'_, L> {
         match api {
             ApiKey::WriteTxnMarkers => {
                 let all = write_txn_markers::decode(&body, version).expect(WELL_FORMED);
-                // Before transaction version 2, nothing tells a late marker from one of the next transaction (KAFKA-17754).
+                // Before transaction version 2, a late marker is indistinguishable from the next transaction's marker
+                // (KAFKA-17754).
                 if is_late && !all[0].bumps_epoch {
                     return None;
                 }
-                self.stage.say(format!("node {} gets {all:?}", self.id));
+                self.stage.trace(format!("node {} gets {all:?}", self.id));
                 let (written, _) = transaction::write_txn_markers(&*broker, all, Ok(())).await;
                 let layout = write_txn_markers::NEWEST_OF_CODEC;
                 written.encode(&mut response, layout).expect(WELL_FORMED);
@@ -122,7 +124,7 @@ impl<L> Handler<'_, L> {
                 let results = ProduceResponse::default().with_responses(vec![topic]);
                 results.encode(&mut response, version).expect(WELL_FORMED);
             }
-            // The world creates the internal topics itself.
+            // The simulation creates the internal topics itself.
             ApiKey::FindCoordinator => return None,
             _ => {
                 let (group, mut topics) = share_state::decode_request(api, version, &body).expect(WELL_FORMED);
@@ -136,7 +138,7 @@ impl<L> Handler<'_, L> {
                 let line = format!("node {} gets {ask:?} for {key}", self.id);
                 let result = persister::call_local_coordinator(&*broker, &key, ask).await;
                 self.stage
-                    .say(format!("{line}: {:?}", result.as_ref().map(|it| it.summary)));
+                    .trace(format!("{line}: {:?}", result.as_ref().map(|it| it.summary)));
                 let results = vec![(topic_id, vec![(partition, result)])];
                 response.extend_from_slice(&share_state::encode_response(api, version, &results));
             }
@@ -146,7 +148,7 @@ impl<L> Handler<'_, L> {
 
     /// Rejects some batches as too large, so that the broker falls back to smaller ones.
     async fn append_dead_letters(&self, mut request: ProduceRequest) -> Result<(), ResponseError> {
-        if self.stage.mishap(20) {
+        if self.stage.fault_chance(20) {
             return Err(ResponseError::MessageTooLarge);
         }
         let mut topic = request.topic_data.remove(0);

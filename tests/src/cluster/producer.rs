@@ -1,4 +1,4 @@
-//! Producers: one batch at a time each, sent again to whoever leads until it is acknowledged.
+//! Producers with one batch in flight each, which they retry at the current leader until it is acknowledged.
 
 use consensus::{Append, AppendError, Fate};
 use storage::compression::Codec;
@@ -6,23 +6,23 @@ use storage::log::LogError;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
-use super::answers::{Asked, Waiting};
+use super::answers::{PendingWrite, WriteKind};
 use super::fragile::FRAGILE;
 use super::world::World;
 use crate::simulation::{Broken, Random};
 
-/// Who writes to one partition of one topic.
+/// A producer for a single partition.
 pub(super) struct Producer {
-    /// Idempotent, unless negative.
+    /// The producer id; negative if the producer is not idempotent.
     id: i64,
     pub(super) topic: &'static str,
     pub(super) index: i32,
-    /// The topic's id: one that is made anew is another.
+    /// Distinguishes a recreated topic from its predecessor.
     topic_id: Uuid,
     sequence: i32,
     batch: Option<ProducedBatch>,
-    waiting: Option<Waiting>,
-    made: u64,
+    waiting: Option<PendingWrite>,
+    batches_built: u64,
     pub(super) acknowledged: u64,
 }
 
@@ -36,20 +36,20 @@ impl Producer {
             sequence: 0,
             batch: None,
             waiting: None,
-            made: 0,
+            batches_built: 0,
             acknowledged: 0,
         }
     }
 
-    fn make(&mut self, now_ms: i64, random: &mut Random) -> ProducedBatch {
+    fn next_batch(&mut self, now_ms: i64, random: &mut Random) -> ProducedBatch {
         let mut builder = BatchBuilder::new(Codec::None);
         if self.id >= 0 {
             builder = builder.producer(self.id, 0, self.sequence);
         }
-        self.made += 1;
+        self.batches_built += 1;
         for record in 0..random.between(1, 4) {
             let pad = "x".repeat(random.between(0, 120) as usize);
-            let value = format!("{} {} {record} {pad}", self.id, self.made);
+            let value = format!("{} {} {record} {pad}", self.id, self.batches_built);
             builder.push(now_ms, None, Some(value.as_bytes()), &[]);
         }
         let bytes = builder.build();
@@ -59,22 +59,22 @@ impl Producer {
 }
 
 impl World {
-    /// Takes an acknowledgement that is there, gives up one that will not come, or sends.
-    pub(super) fn produce(&mut self, place: usize) -> Result<&'static str, Broken> {
-        let mut producer = self.producers.remove(place);
+    /// Runs one step of a producer: handles an acknowledgement, abandons a request, or sends a batch.
+    pub(super) fn produce(&mut self, index: usize) -> Result<&'static str, Broken> {
+        let mut producer = self.producers.remove(index);
         let result = self.step_producer(&mut producer);
-        self.producers.insert(place, producer);
+        self.producers.insert(index, producer);
         result
     }
 
     fn step_producer(&mut self, producer: &mut Producer) -> Result<&'static str, Broken> {
         if let Some(waiting) = producer.waiting.take() {
-            let fate = self.fate(&waiting);
+            let fate = self.write_outcome(&waiting);
             if fate == Some(Fate::Committed) {
                 let batch = producer.batch.take().expect("one is waiting");
                 producer.sequence += batch.header.record_count;
                 producer.acknowledged += 1;
-                self.answer(&waiting)?;
+                self.acknowledge_write(&waiting)?;
                 return Ok("acknowledged");
             }
             let leads = waiting.partition.leader_epoch() == Some(waiting.end.epoch);
@@ -82,12 +82,12 @@ impl World {
                 producer.waiting = Some(waiting);
                 return Ok("waits");
             }
-            // It goes on elsewhere, and the answer may still come.
+            // The producer moves to another leader, but the old request may still get a response.
             if producer.topic != FRAGILE {
-                self.answers.waiting.push(waiting);
+                self.pending_writes.waiting.push(waiting);
             }
             if producer.id < 0 {
-                // Nobody knows what became of it.
+                // The outcome is unknown, and a retry without idempotence could duplicate the batch.
                 producer.batch = None;
             }
         }
@@ -102,19 +102,22 @@ impl World {
             (producer.topic_id, producer.batch, producer.sequence) = (partition.id.topic_id, None, 0);
         }
         if producer.topic == FRAGILE {
-            // Where its epoch has begun is seen before anything is written in it.
+            // Observe the start offset of the leader's epoch before writing in that epoch.
             self.with_node(id, |_| ())?;
         }
-        let (node, life) = (self.member(id).node.clone().expect("it leads"), self.member(id).life);
+        let (node, incarnation) = (
+            self.member(id).node.clone().expect("it leads"),
+            self.member(id).incarnation,
+        );
         let now_ms = node.clock().wall_ms();
         let batch = match producer.batch.take() {
             Some(batch) => batch,
-            None => producer.make(now_ms, &mut self.random),
+            None => producer.next_batch(now_ms, &mut self.random),
         };
         producer.batch = Some(batch.clone());
         let appended = match node.append(&partition, &batch) {
             Ok(appended) => appended,
-            // One that was deposed and does not know it yet may not have what the others have acknowledged.
+            // A deposed leader that has not noticed yet may lack batches that a newer leader acknowledged.
             Err(AppendError::Log(LogError::Sequence(error))) => {
                 let epoch = partition.leader_epoch().unwrap_or(0);
                 return match epoch < self.history.newest_epoch(&partition) {
@@ -131,12 +134,12 @@ impl World {
             Append::Written(written) => ("written", written.header.base_offset),
             Append::Duplicate { base_offset, .. } => ("found there", *base_offset),
         };
-        producer.waiting = Some(Waiting {
+        producer.waiting = Some(PendingWrite {
             node: id,
-            life,
+            incarnation,
             partition,
             end: appended.end(),
-            asked: Asked::Batch {
+            kind: WriteKind::Batch {
                 base_offset,
                 crc: batch.header.crc,
             },

@@ -1,5 +1,5 @@
-//! What members have promised each other. A breach costs records only if several more faults follow at the right moments, so it is
-//! looked for itself.
+//! Checks Raft's internal invariants directly, because a violation loses records only if several more faults follow at
+//! the right moments.
 
 use std::collections::BTreeMap;
 
@@ -14,43 +14,43 @@ use super::world::World;
 use crate::simulation::Broken;
 
 const ONE_DISK: &str = "a member lives on one disk";
-const VOTE_STAYS: &str = "a vote that was told is never forgotten";
-const ONE_CHANGE: &str = "who has two changes of the members knows that the first is committed";
-const KNOWN_TO_BE_OVER: &str = "when replicas may go, a majority of the others knows that they are no members any more";
+const VOTE_IS_DURABLE: &str = "a vote that was told is never forgotten";
+const ONE_PENDING_CHANGE: &str = "who has two changes of the members knows that the first is committed";
+const MAJORITY_LEFT_JOINT: &str =
+    "when replicas may go, a majority of the others knows that they are no members any more";
 
-/// Of all members.
 #[derive(Debug, Default)]
-pub(super) struct Promises {
+pub(super) struct RaftChecker {
     disks: BTreeMap<(GroupId, u64), Uuid>,
-    /// The last term in which each has voted for another, and for whom.
+    /// For each Raft member, the last term in which it voted for another member, and that candidate.
     votes: BTreeMap<(GroupId, u64), (u64, u64)>,
-    /// The offset of each node's metadata, and of the newest that any has had.
+    /// The offset of each node's metadata image.
     images: BTreeMap<i32, i64>,
     newest_image: i64,
 }
 
-impl Promises {
-    /// A message has left its member.
-    pub(super) fn hear(&mut self, group: GroupId, message: &PeerMessage) {
+impl RaftChecker {
+    /// Records the vote in a sent message, if there is one.
+    pub(super) fn record_vote(&mut self, group: GroupId, message: &PeerMessage) {
         if let Some((member, vote)) = message.vote() {
             let known = self.votes.entry((group, member)).or_default();
             *known = vote.max(*known);
         }
     }
 
-    /// A number that grows with each vote that is told.
-    pub(super) fn votes_told(&self) -> u64 {
+    /// A number that increases with each vote sent.
+    pub(super) fn vote_counter(&self) -> u64 {
         self.votes.values().map(|(term, _)| term).sum()
     }
 
-    /// Whether the node has other metadata than at the last look, and so may have other replicas.
-    pub(super) fn see_image(&mut self, node: &Node) -> bool {
+    /// Returns whether the node's metadata changed since the last call, in which case its replicas may have changed.
+    pub(super) fn observe_image(&mut self, node: &Node) -> bool {
         let offset = node.image().offset();
         self.newest_image = self.newest_image.max(offset);
         self.images.insert(node.meta().node_id, offset) != Some(offset)
     }
 
-    /// Looks at the replicas of a node, which has this data directory.
+    /// Checks the replicas of a node whose data directory has the id `directory`.
     pub(super) fn check(&mut self, node: &Node, directory: Uuid) -> Result<(), Broken> {
         let (id, topics) = (node.meta().node_id, node.topics().load_full());
         let metadata = node.metadata_partition();
@@ -69,18 +69,18 @@ impl Promises {
                 && (has.term < term || (has.term == term && has.vote != vote))
             {
                 let what = format!("{partition} of node {id} voted for {vote} in {term}, and has {has:?}");
-                return Err(Broken::new(VOTE_STAYS, what));
+                return Err(Broken::new(VOTE_IS_DURABLE, what));
             }
             if let Some(index) = change_not_known_to_be_committed(&known).filter(|_| has.term < TERMS_SKIPPED) {
                 let what = format!("{partition} of node {id} has a change behind that at {index}, and {known:?}");
-                return Err(Broken::new(ONE_CHANGE, what));
+                return Err(Broken::new(ONE_PENDING_CHANGE, what));
             }
         }
         Ok(())
     }
 }
 
-/// The index of the last change of the members but one, if a start would not apply it.
+/// The index of the second-to-last membership change, if a restart would not apply it.
 fn change_not_known_to_be_committed(known: &GroupState) -> Option<u64> {
     let changes = known.entries.iter().filter(|entry| entry.kind == EntryKind::ConfChange);
     let commits = known.anchors.values().map(|anchor| anchor.commit);
@@ -92,28 +92,27 @@ fn change_not_known_to_be_committed(known: &GroupState) -> Option<u64> {
 }
 
 impl World {
-    /// Looks at the partitions of which the newest metadata says that they do not change.
-    pub(super) fn check_settled(&self) -> Result<(), Broken> {
+    /// Checks that after a reassignment has completed, a majority of the replicas have left joint consensus.
+    pub(super) fn check_completed_moves(&self) -> Result<(), Broken> {
         let Some(controller) = self.controller() else {
             return Ok(());
         };
         let image = controller.image();
-        if image.offset() < self.promises.newest_image {
+        if image.offset() < self.raft_checker.newest_image {
             return Ok(());
         }
         for (topic, index, known) in partitions_of(&image).filter(|(_, _, known)| !known.is_changing()) {
-            let is_between = |id: &&i32| self.is_between_members(**id, topic, index, known);
-            let between: Vec<_> = known.replicas.iter().filter(is_between).collect();
-            if 2 * between.len() >= known.replicas.len() {
-                let what =
-                    format!("{topic}-{index} is {known:?}, and {between:?} still count on the voters from before");
-                return Err(Broken::new(KNOWN_TO_BE_OVER, what));
+            let is_joint = |id: &&i32| self.is_in_joint_consensus(**id, topic, index, known);
+            let joint: Vec<_> = known.replicas.iter().filter(is_joint).collect();
+            if 2 * joint.len() >= known.replicas.len() {
+                let what = format!("{topic}-{index} is {known:?}, and {joint:?} still count on the voters from before");
+                return Err(Broken::new(MAJORITY_LEFT_JOINT, what));
             }
         }
         Ok(())
     }
 
-    fn is_between_members(&self, id: i32, topic: &str, index: i32, known: &Assignment) -> bool {
+    fn is_in_joint_consensus(&self, id: i32, topic: &str, index: i32, known: &Assignment) -> bool {
         let replica = self
             .member(id)
             .node
@@ -124,7 +123,7 @@ impl World {
         };
         let members = replica.members();
         let stays = |member: &u64| consensus::node_of(*member).and_then(|node| known.member(node)) == Some(*member);
-        // A promotion after a restart removes nobody.
+        // Promoting a replica after a restart removes no voter.
         let is_promotion = self.options.restarts && members.outgoing.iter().all(stays);
         !members.outgoing.is_empty() && !is_promotion
     }

@@ -1,8 +1,9 @@
-//! A configured metadata quorum: five voters of six or more nodes, otherwise three, in three racks.
+//! Runs with a configured metadata quorum across three racks: five voters if there are six or more nodes, otherwise
+//! three.
 //!
-//! One listed node has a different list, and the last node is broker-only if there is another one to substitute. During the faults an
-//! operator adds and removes voters in half of the runs. Afterwards the configured nodes have to vote, through changes of the controller,
-//! the loss of a rack, a long outage and a replaced disk.
+//! One node is configured with a different voter list. If there are two spare nodes, the last is broker-only. In half
+//! of the runs an operator adds and removes voters during the faults. Afterwards the quorum must match the
+//! configuration, despite controller changes, the loss of a rack, a long outage and a disk replacement.
 
 use node::metadata::Decision;
 use node::metadata::features::{SUPPORTED, WEIR, has_level_2};
@@ -14,20 +15,20 @@ use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 
 const RACKS: i32 = 3;
-/// The shortest that nodes accept. A voter is replaced after three of them.
+/// The minimum session timeout. A voter is replaced after three session timeouts.
 const SESSION_MS: u64 = 2_500;
 /// Longer than any wait of the simulation.
 const PAUSE_MS: u64 = 60_000;
-const SAFE: &str = "the metadata quorum has no broker-only voter, and keeps at least three voters";
-const STEADY: &str = "a new controller keeps the metadata quorum as it is";
+const VALID_VOTERS: &str = "the metadata quorum has no broker-only voter, and keeps at least three voters";
+const STABLE: &str = "a new controller keeps the metadata quorum as it is";
 
-/// How the nodes are configured, and what has become of the quorum.
+/// The nodes' quorum configuration, and the observed state of the quorum.
 pub(super) struct Voters {
     nodes: i32,
-    /// The nodes from 1 to this one are listed.
+    /// The configured voters are nodes `1..=listed`.
     listed: i32,
-    /// The node whose list has the substitute in place of another node.
-    dissenter: i32,
+    /// The node whose voter list replaces one voter with the spare node.
+    misconfigured: i32,
     has_operator: bool,
     /// Whether the quorum has had three voters.
     has_grown: bool,
@@ -41,7 +42,7 @@ impl Voters {
         Voters {
             nodes,
             listed,
-            dissenter: random.between(1, listed as u64) as i32,
+            misconfigured: random.between(1, listed as u64) as i32,
             has_operator: random.percent(50),
             has_grown: false,
             random,
@@ -60,7 +61,7 @@ impl Voters {
         id == self.nodes && self.nodes > self.listed + 1
     }
 
-    /// The records that a node's registration adds.
+    /// The records of a node's roles and voter list, appended with its registration.
     pub(super) fn declare(&self, image: &Image, id: i32) -> Vec<Record> {
         let roles = match self.is_broker_only(id) {
             true => Roles::Broker,
@@ -68,7 +69,7 @@ impl Voters {
         };
         let mut declaration = Declaration::new(roles);
         for listed in 1..=self.listed {
-            let is_swapped = id == self.dissenter && listed == id % self.listed + 1;
+            let is_swapped = id == self.misconfigured && listed == id % self.listed + 1;
             declaration.list_node(self.substitute().filter(|_| is_swapped).unwrap_or(listed));
         }
         declaration.records(image, id)
@@ -88,12 +89,12 @@ impl World {
         _ = controller.propose(features);
     }
 
-    /// Whether the controller admits nodes: not before the founder has registered.
+    /// The controller admits other nodes only after the bootstrap node has registered.
     pub(super) fn admits_nodes(&self, image: &Image) -> bool {
         self.voters.is_none() || Quorum::of(image).is_some()
     }
 
-    /// Checks the voters, and has the operator change them now and then.
+    /// Checks the voter set, and occasionally adds or removes a voter.
     pub(super) fn watch_quorum(&mut self) -> Result<(), Broken> {
         let controller = self.controller();
         let Some(voters) = &mut self.voters else { return Ok(()) };
@@ -106,7 +107,7 @@ impl World {
             controller.metadata_partition().members().voters.len(),
         );
         if nodes.iter().any(|id| voters.is_broker_only(*id)) || (voters.has_grown && count < 3 && voters.nodes > 3) {
-            return Err(Broken::new(SAFE, format!("the voters are {nodes:?}")));
+            return Err(Broken::new(VALID_VOTERS, format!("the voters are {nodes:?}")));
         }
         voters.has_grown |= count >= 3;
         if !(self.is_faulty && voters.has_operator && voters.random.percent(8)) {
@@ -115,8 +116,8 @@ impl World {
         let node_id = voters.random.between(1, voters.nodes as u64) as i32;
         let votes = !nodes.contains(&node_id);
         // Fewer than three voters would not survive the next lost disk.
-        let is_prudent = nodes.len() >= 3 + usize::from(!votes) && self.have_all_disks(&controller.image());
-        let Some(state) = controller.quorum_state().filter(|_| is_prudent) else {
+        let is_safe = nodes.len() >= 3 + usize::from(!votes) && self.are_disks_registered(&controller.image());
+        let Some(state) = controller.quorum_state().filter(|_| is_safe) else {
             return Ok(());
         };
         let change = VoterChange {
@@ -126,19 +127,19 @@ impl World {
         };
         let proposal = controller.propose(|image| change_voters(image, &state, change));
         if proposal.is_ok_and(|proposal| proposal.response.is_ok()) {
-            self.say(|| format!("the voters {nodes:?} are changed: {change:?}"));
+            self.trace(|| format!("the voters {nodes:?} are changed: {change:?}"));
             self.report
                 .fault(if votes { "a voter added" } else { "a voter removed" });
         }
         Ok(())
     }
 
-    /// After the faults.
+    /// After the fault phase, checks that the configured quorum is restored after further failures.
     pub(super) fn exercise_quorum(&mut self) -> Result<(), Broken> {
         let Some(voters) = &mut self.voters else { return Ok(()) };
         let (listed, substitute, has_operator) = (voters.listed, voters.substitute(), voters.has_operator);
-        let (id, ordeal) = (voters.random.between(1, listed as u64) as i32, voters.random.below(3));
-        self.bring_back();
+        let (id, failure) = (voters.random.between(1, listed as u64) as i32, voters.random.below(3));
+        self.revive_all_nodes();
         self.commit("the cordons stay", |image| {
             let cordoned = image.brokers().filter(|it| image.is_cordoned(it.id));
             let uncordon = |id: i32| Record::config(ResourceType::Broker, &id.to_string(), CORDONED, None);
@@ -152,7 +153,7 @@ impl World {
         };
         let is_as_listed = wanted.iter().copied().eq(1..=listed);
         self.await_voters("the configured nodes do not vote", &wanted)?;
-        match (ordeal, substitute.filter(|_| is_as_listed && !has_operator)) {
+        match (failure, substitute.filter(|_| is_as_listed && !has_operator)) {
             (0, Some(substitute)) => {
                 self.report.fault("a voter down for long");
                 self.pause(id, PAUSE_MS);
@@ -162,7 +163,7 @@ impl World {
             (0 | 1, _) => self.lose_disk(id),
             _ => self.change_controllers(&wanted)?,
         }
-        self.bring_back();
+        self.revive_all_nodes();
         self.await_voters("the configured nodes do not vote again", &wanted)?;
         if is_as_listed {
             self.report.fault("a rack lost");
@@ -174,8 +175,8 @@ impl World {
         Ok(())
     }
 
-    fn bring_back(&mut self) {
-        if let Some(gone) = self.gone.take() {
+    fn revive_all_nodes(&mut self) {
+        if let Some(gone) = self.dead_node.take() {
             self.at(self.now, Event::Start(gone));
         }
         for member in &mut self.members {
@@ -183,12 +184,12 @@ impl World {
         }
     }
 
-    /// Waits until exactly these nodes vote, with the disks that they have now.
+    /// Waits until exactly these nodes are voters, with their current disks.
     fn await_voters(&mut self, what: &str, wanted: &[i32]) -> Result<(), Broken> {
         let now = |world: &World| world.controller().map(|it| it.metadata_voters());
         let waited = self.wait_until(what, |world| {
             world.controller().is_some_and(|controller| {
-                let is_complete = controller.has_metadata_voters() && world.have_all_disks(&controller.image());
+                let is_complete = controller.has_metadata_voters() && world.are_disks_registered(&controller.image());
                 is_complete && controller.metadata_voters() == wanted
             })
         });
@@ -197,7 +198,7 @@ impl World {
         })
     }
 
-    /// Deposes three controllers in a row, each by a pause that is too short to cost it its vote.
+    /// Deposes three controllers in a row, each with a pause too short to get it replaced as a voter.
     fn change_controllers(&mut self, wanted: &[i32]) -> Result<(), Broken> {
         for _ in 0..3 {
             if let Some(controller) = self.controller() {
@@ -207,7 +208,7 @@ impl World {
             self.report.outcome("controllers deposed after the faults");
             let now = self.controller().map(|controller| controller.metadata_voters());
             if now.as_ref().is_some_and(|now| now != wanted) {
-                return Err(Broken::new(STEADY, format!("{now:?} vote in place of {wanted:?}")));
+                return Err(Broken::new(STABLE, format!("{now:?} vote in place of {wanted:?}")));
             }
         }
         Ok(())

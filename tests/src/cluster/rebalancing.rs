@@ -1,7 +1,8 @@
-//! Continuous rebalancing, while brokers join, are cordoned, stay down for long, and operators start and cancel rebalances.
+//! Continuous rebalancing while brokers join, are cordoned or have long outages, and operators start and cancel
+//! rebalances.
 //!
-//! Each change that the controller makes to a partition is checked. After the faults, cordoned and dead brokers must become empty,
-//! the others even, and the controller must come to rest.
+//! Every partition change by the controller is checked. After the faults, cordoned and dead brokers must be drained,
+//! the others must be balanced, and the controller must become idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use crate::simulation::{Broken, Random};
 const PASS_MS: u64 = 100;
 const SESSION_MS: u64 = 2_500;
 const GRACE_MS: u64 = 1_500;
-/// The controller is at rest if it starts no job for this long.
-const REST_MS: u64 = 2_000;
+/// The controller counts as idle if it starts no job for this long.
+const QUIET_PERIOD_MS: u64 = 2_000;
 /// More moves than any run needs after its faults.
 const MAX_MOVES: usize = 60;
 /// A table and a topic without producers, which give the planner more to do: name, id and partitions.
@@ -31,41 +32,40 @@ const TABLE: (&str, u128, i32) = ("table", 90, 2);
 const IDLE: (&str, u128, i32) = ("idle", 91, 3);
 
 const OPERATOR_WINS: &str = "a rebalance does not change a partition that an operator is reassigning";
-const GRACE: &str = "a fenced broker keeps its replicas for the grace period";
-const SOUND_TARGET: &str = "a move keeps the replication factor and the racks, and goes to an active broker";
+const RESPECTS_GRACE: &str = "a fenced broker keeps its replicas for the grace period";
+const VALID_TARGET: &str = "a move keeps the replication factor and the racks, and goes to an active broker";
 
-/// The state of such a run.
 pub(super) struct Rebalancing {
     random: Random,
     settings: Settings,
-    /// The nodes that are not started before this time: new ones, and those in a long outage.
+    /// Earliest start time of nodes that join late or have a long outage.
     absent_until: BTreeMap<i32, u64>,
-    /// The topics are created on the nodes up to this one.
-    founders: i32,
+    /// Topics are created on nodes `1..=initial_nodes`.
+    initial_nodes: i32,
     has_racks: bool,
     /// When each registration, by broker and epoch, was first seen fenced.
     fenced_since: BTreeMap<(i32, i64), u64>,
-    /// The last job that was seen, and when one was last seen running.
+    /// The last observed job. `busy_ms` is when a job last ran or changed.
     last_job: Option<Job>,
     busy_ms: u64,
 }
 
 impl Rebalancing {
-    /// The nodes beyond the first `founders` join later.
-    pub(super) fn new(seed: u64, nodes: i32, founders: i32) -> Self {
+    /// The nodes beyond the first `initial_nodes` join later.
+    pub(super) fn new(seed: u64, nodes: i32, initial_nodes: i32) -> Self {
         let mut random = Random::new(seed ^ 0xba1a_9ce5);
         let mut settings = Settings::default();
         (settings.is_continuous, settings.interval_ms, settings.dead_broker_ms) = (true, 400, GRACE_MS);
         (settings.byte_tolerance, settings.stall_ms, settings.reserve_percent) = (3_000, 2_000, 0);
         settings.moves_per_broker = random.between(1, 4) as usize;
-        let founders = random.between(founders as u64, founders.max(nodes - 1) as u64) as i32;
-        let late = (founders + 1..=nodes).map(|id| (id, random.between(1_500, 5_000)));
+        let initial_nodes = random.between(initial_nodes as u64, initial_nodes.max(nodes - 1) as u64) as i32;
+        let late = (initial_nodes + 1..=nodes).map(|id| (id, random.between(1_500, 5_000)));
         Rebalancing {
             absent_until: late.collect(),
             has_racks: random.percent(35),
             random,
             settings,
-            founders,
+            initial_nodes,
             fenced_since: BTreeMap::new(),
             last_job: None,
             busy_ms: 0,
@@ -78,9 +78,11 @@ impl Rebalancing {
 }
 
 impl World {
-    /// The nodes from 1 to this one get the new topics.
-    pub(super) fn founders(&self) -> i32 {
-        self.rebalancing.as_ref().map_or(self.options.nodes, |it| it.founders)
+    /// The number of nodes, counted from node 1, on which topics are created.
+    pub(super) fn initial_nodes(&self) -> i32 {
+        self.rebalancing
+            .as_ref()
+            .map_or(self.options.nodes, |it| it.initial_nodes)
     }
 
     /// Whether a node must not start yet. If so, its start is scheduled.
@@ -119,11 +121,11 @@ impl World {
         Ok(())
     }
 
-    fn state_of_rebalancing(&mut self) -> &mut Rebalancing {
+    fn rebalancing_state(&mut self) -> &mut Rebalancing {
         self.rebalancing.as_mut().expect("only such runs schedule the event")
     }
 
-    /// Raises the level, and adds the topics of these runs.
+    /// Raises the feature level and creates the extra topics.
     fn prepare_rebalancing(&self, controller: &Node) {
         _ = controller.propose(|image| -> Decision<()> {
             if !has_level_2(image) {
@@ -137,10 +139,10 @@ impl World {
 
     fn disturb_rebalancing(&mut self, controller: &Node) {
         let (now, nodes) = (self.now, self.options.nodes);
-        let state = self.state_of_rebalancing();
+        let state = self.rebalancing_state();
         let command = match state.random.weighted(&[92, 2, 2, 2, 2]) {
             0 => return,
-            1 => return self.cordon(),
+            1 => return self.toggle_cordon(),
             2 => {
                 if state.absent_until.values().all(|until| *until < now) {
                     let id = state.random.between(1, nodes as u64) as i32;
@@ -154,7 +156,7 @@ impl World {
         };
         let proposal = controller.propose(|image| carry_out(image, &command));
         if proposal.is_ok_and(|it| it.end.is_some()) {
-            self.say(|| format!("an operator has the controller {command:?}"));
+            self.trace(|| format!("an operator has the controller {command:?}"));
             self.report.fault("a rebalance started or cancelled");
         }
     }
@@ -162,7 +164,7 @@ impl World {
     fn rebalance_on(&mut self, id: i32, node: &Node) -> Result<(), Broken> {
         node.sessions().set_timeout(SESSION_MS);
         let (now, committed) = (self.now, Arc::clone(&node.image()));
-        let state = self.state_of_rebalancing();
+        let state = self.rebalancing_state();
         for broker in committed.brokers().filter(|it| it.fenced) {
             state.fenced_since.entry((broker.id, broker.epoch)).or_insert(now);
         }
@@ -173,12 +175,12 @@ impl World {
             let is_reached = *other == id || (is_open((id, *other)) && member.paused_until <= now);
             Some((*other, member.node.as_ref().filter(|_| is_reached)?.disk_usage()))
         };
-        let before = appended(node);
+        let before = uncommitted_image(node);
         node.rebalance(&settings, &|ids| ids.iter().filter_map(usage_of).collect());
-        let Some((before, after)) = before.zip(appended(node)) else {
+        let Some((before, after)) = before.zip(uncommitted_image(node)) else {
             return Ok(());
         };
-        self.note_job(&after);
+        self.observe_job(&after);
         for topic in after.topics().filter(|_| before.offset() != after.offset()) {
             for (new, index) in topic.partitions.iter().zip(0..) {
                 let group = GroupId::new(topic.id, index);
@@ -186,7 +188,7 @@ impl World {
                     continue;
                 };
                 let what = format!("{}-{index} from {old:?} to {new:?}", topic.name);
-                self.say(|| format!("node {id} moves {what}"));
+                self.trace(|| format!("node {id} moves {what}"));
                 self.report.outcome("partitions that a rebalance changed");
                 if old.is_changing() && !is_moving(&before, group) {
                     return Err(Broken::new(OPERATOR_WINS, what));
@@ -211,41 +213,41 @@ impl World {
             racks.collect::<BTreeSet<_>>().len()
         };
         let mut added = new.iter().filter(|id| !old.contains(id));
-        let is_sound = is_revert || (racks(&new) >= racks(&old) && added.all(|id| is_active(&id)));
-        if old.len() != new.len() || !is_sound {
-            return Err(SOUND_TARGET);
+        let is_valid = is_revert || (racks(&new) >= racks(&old) && added.all(|id| is_active(&id)));
+        if old.len() != new.len() || !is_valid {
+            return Err(VALID_TARGET);
         }
         let removed = old.iter().filter(|id| !new.contains(id) && !image.is_cordoned(**id));
         for broker in removed.filter_map(|id| image.broker(*id)).filter(|it| it.fenced) {
-            let since = self.state_of_rebalancing().fenced_since[&(broker.id, broker.epoch)];
+            let since = self.rebalancing_state().fenced_since[&(broker.id, broker.epoch)];
             // A node's clock may be fast.
             if self.now - since < GRACE_MS * 9 / 10 {
-                return Err(GRACE);
+                return Err(RESPECTS_GRACE);
             }
             self.report.outcome("replicas taken from a dead broker");
         }
         Ok(())
     }
 
-    fn note_job(&mut self, image: &Image) {
+    fn observe_job(&mut self, image: &Image) {
         let (now, job) = (self.now, Job::of(image));
-        let state = self.state_of_rebalancing();
+        let state = self.rebalancing_state();
         if job.as_ref().is_some_and(Job::is_running) {
             state.busy_ms = now;
         }
         if state.last_job != job {
             (state.last_job, state.busy_ms) = (job.clone(), now);
-            self.say(|| format!("the rebalance is {job:?}"));
+            self.trace(|| format!("the rebalance is {job:?}"));
         }
     }
 
-    /// Waits until the controller has done all that it can, and starts nothing new.
+    /// Waits until the cluster is balanced and the controller starts no new job.
     pub(super) fn await_balance(&mut self) -> Result<(), Broken> {
         let begun = self.now;
         let is_balanced = |world: &World| world.controller().is_some_and(|it| world.is_balanced(&it.image()));
         let is_resting = |world: &World| {
             let state = world.rebalancing.as_ref();
-            state.is_some_and(|it| world.now >= it.busy_ms.max(begun) + REST_MS)
+            state.is_some_and(|it| world.now >= it.busy_ms.max(begun) + QUIET_PERIOD_MS)
         };
         // Moves may run one at a time, so each has the whole time limit.
         let progress = |world: &World| Some(world.rebalancing.as_ref()?.last_job.as_ref()?.moved);
@@ -257,7 +259,7 @@ impl World {
     }
 
     fn is_balanced(&self, image: &Image) -> bool {
-        let is_active = |id: &i32| self.gone != Some(*id) && !image.is_cordoned(*id);
+        let is_active = |id: &i32| self.dead_node != Some(*id) && !image.is_cordoned(*id);
         let active: Vec<i32> = image.replica_hosts().map(|it| it.id).filter(is_active).collect();
         let partitions = || image.topics().flat_map(|topic| &topic.partitions);
         let is_placed = |it: &Assignment| {
@@ -275,8 +277,8 @@ impl World {
     }
 }
 
-/// The image with everything that a node has appended, if it is the controller.
-fn appended(node: &Node) -> Option<Image> {
+/// The image including uncommitted records, if the node is the controller.
+fn uncommitted_image(node: &Node) -> Option<Image> {
     let proposal = node
         .is_controller()
         .then(|| node.propose(|image| Decision::without_records(image.clone())));

@@ -1,5 +1,6 @@
-//! Orderly stops as a broker performs them: it transfers its leaderships, and waits until its replicas in groups of two voters are
-//! learners. While there are faults, any of them can interrupt a stop. Afterwards a rolling restart has to keep serving.
+//! Controlled shutdown: a broker transfers its leaderships and waits until its replicas in two-voter groups are demoted
+//! to learners. Any fault may interrupt a shutdown. After the faults, the cluster must stay available during a rolling
+//! restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,16 +15,15 @@ use super::world::{Event, World};
 use super::{Clients, Options};
 use crate::simulation::{Broken, Random};
 
-/// Between two steps of a stop.
+/// Polling interval of a controlled shutdown.
 const STEP_MS: u64 = 20;
-/// How long a stop may wait.
-const STOP_MS: u64 = 4_000;
-/// A node in a rolling restart stays down until the others no longer count on it, and for some batches more.
+const STOP_TIMEOUT_MS: u64 = 4_000;
+/// In a rolling restart, a node stays down until its peers notice, and then for a few more batches.
 const DOWN_MS: u64 = 3_500;
 /// How long a node has to be safe to stop, as for `weir cluster status --spare`.
 const SAFE_FOR_MS: u64 = 4_000;
 
-/// Two nodes, or three between which replicas move.
+/// Two nodes, or three nodes with reassignments.
 pub(super) fn options(seed: u64) -> Options {
     let moves = seed % 3 == 2;
     Options {
@@ -41,22 +41,21 @@ pub(super) fn options(seed: u64) -> Options {
     }
 }
 
-/// The stops that are in progress.
+/// The controlled shutdowns in progress.
 #[derive(Default)]
 pub(super) struct Restarts {
-    stops: BTreeMap<i32, Stop>,
+    stops: BTreeMap<i32, Shutdown>,
 }
 
-struct Stop {
-    /// Of the process that stops.
-    life: u64,
+struct Shutdown {
+    incarnation: u64,
     deadline: u64,
     transfer: LeaderTransfer,
     demotions: Demotions,
 }
 
 impl World {
-    /// Advances the stops, and sometimes begins one.
+    /// Advances the shutdowns in progress, and occasionally starts another.
     pub(super) fn restart_nodes(&mut self) {
         self.at(self.now + STEP_MS, Event::Restart);
         if let Some(controller) = self.controller().filter(|it| !has_level_2(&it.image())) {
@@ -74,7 +73,7 @@ impl World {
         }
         for (id, mut stop) in std::mem::take(&mut self.restarts.stops) {
             let member = self.member(id);
-            let Some(node) = member.node.clone().filter(|_| member.life == stop.life) else {
+            let Some(node) = member.node.clone().filter(|_| member.incarnation == stop.incarnation) else {
                 self.report.outcome("stops that were interrupted");
                 continue;
             };
@@ -97,24 +96,24 @@ impl World {
         let Some(node) = member.node.as_ref().filter(|_| is_free) else {
             return;
         };
-        let stop = Stop {
-            life: member.life,
-            deadline: self.now + STOP_MS,
+        let stop = Shutdown {
+            incarnation: member.incarnation,
+            deadline: self.now + STOP_TIMEOUT_MS,
             demotions: node.begin_demotions(),
             transfer: node.begin_hand_over(),
         };
-        self.say(|| format!("node {id} begins to stop"));
+        self.trace(|| format!("node {id} begins to stop"));
         self.restarts.stops.insert(id, stop);
     }
 
-    /// Restarts the nodes in turn. All clients have to make progress while each is down.
-    pub(super) fn restart_in_turn(&mut self) -> Result<(), Broken> {
+    /// Restarts the nodes one at a time. All clients must make progress while each is down.
+    pub(super) fn rolling_restart(&mut self) -> Result<(), Broken> {
         self.wait_until("reassignments or stops do not end", |world| {
             let is_settled = |it: Arc<Node>| !partitions_of(&it.image()).any(|it| it.2.is_changing());
             world.restarts.stops.is_empty() && world.controller().is_some_and(is_settled)
         })?;
         let has_single = |it: Arc<Node>| partitions_of(&it.image()).any(|it| it.2.replicas.len() < 2);
-        if self.gone.is_some() || self.controller().is_none_or(has_single) {
+        if self.dead_node.is_some() || self.controller().is_none_or(has_single) {
             return Ok(());
         }
         for id in 1..=self.options.nodes {
@@ -122,19 +121,19 @@ impl World {
                 self.wait_until("a node does not become safe to stop", |world| world.is_safe_to_stop(id))?;
                 self.run_until(self.now + pause_ms)?;
             }
-            self.down = Some(id);
+            self.held_down = Some(id);
             self.begin_stop(id);
             self.wait_until("a node does not stop", |world| !world.member(id).is_up())?;
             self.run_until(self.now + DOWN_MS)?;
-            self.go_on("a rolling restart does not keep serving")?;
+            self.await_progress("a rolling restart does not keep serving")?;
             self.report.outcome("rolling restarts of a node");
-            // With two nodes, the first has the only vote on the metadata.
+            // With two nodes, node 1 is the only metadata voter.
             if self.options.nodes == 2 && id == 2 && self.random.percent(30) {
                 self.report.fault("a learner lost its disk");
                 let mut random = Random::new(self.random.next());
                 self.member_mut(id).lose_disk(&mut random);
             }
-            self.down = None;
+            self.held_down = None;
             self.at(self.now + 1, Event::Start(id));
         }
         self.wait_until("a learner is not promoted", |world| {

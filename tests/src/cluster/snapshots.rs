@@ -1,6 +1,6 @@
 //! Metadata snapshots, so frequent that most nodes that return, join or are replaced are behind the leader's log start.
 //!
-//! It draws from a random stream of its own, so it can be combined with the other options.
+//! This module has its own random stream, so it can be combined with the other options.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,18 +18,18 @@ use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 
 const SAME_IMAGE: &str = "all nodes have the same image at an offset, from a snapshot or not";
-const DELETED_GOES: &str = "every node learns of a deleted topic, and removes its directories";
+const DELETION_PROPAGATES: &str = "every node learns of a deleted topic, and removes its directories";
 const STEP_MS: u64 = 20;
 
-/// The snapshot settings of a run, and what its nodes have shown.
+/// The snapshot settings of a run, and the metadata observed on its nodes.
 pub(super) struct Snapshots {
-    /// Of each node.
+    /// One entry per node.
     settings: Vec<SnapshotSettings>,
     /// The first image that was seen at each offset.
     images: BTreeMap<i64, Arc<Image>>,
     /// The name of each topic that ever existed.
     topics: BTreeMap<Uuid, Arc<str>>,
-    /// The log starts and the installed logs that were counted: what, node, offset.
+    /// The trims and installs already counted in the report, as (outcome, node, offset).
     counted: BTreeSet<(&'static str, i32, i64)>,
 }
 
@@ -65,11 +65,15 @@ impl Snapshots {
         Err(Broken::new(SAME_IMAGE, what))
     }
 
-    /// What a node still has of deleted topics, or does not know about them.
+    /// Describes a deleted topic whose directory the node still has, or whose deletion it missed.
     fn missed_deletion(&self, member: &Member, node: &Node) -> Option<String> {
         let image = node.image();
-        // If the disk refused a removal, it is left to the next start.
-        let entries = member.disk.list(Path::new(DATA)).ok().filter(|_| !member.has_refused());
+        // After a disk error, the removal is deferred until the next start.
+        let entries = member
+            .disk
+            .list(Path::new(DATA))
+            .ok()
+            .filter(|_| !member.had_disk_errors());
         let entries = entries.unwrap_or_default();
         for (id, name) in self.topics.iter().filter(|(id, _)| image.topic_by_id(**id).is_none()) {
             let is_left = |dir: &str| {
@@ -89,7 +93,7 @@ impl Snapshots {
 
 impl World {
     /// Raises `weir.version`, configures the nodes that have started, and compares their images.
-    pub(super) fn tend_snapshots(&mut self) -> Result<(), Broken> {
+    pub(super) fn tick_snapshots(&mut self) -> Result<(), Broken> {
         self.at(self.now + STEP_MS, Event::Snapshots);
         // The first registration sets Kafka's features only if there is no feature yet.
         let is_due = |image: &Image| image.features().next().is_some() && !has_level_2(image);
@@ -100,9 +104,9 @@ impl World {
         let Some(snapshots) = &mut self.snapshots else {
             return Ok(());
         };
-        for (member, place) in self.members.iter().zip(0..) {
+        for (member, index) in self.members.iter().zip(0..) {
             let Some(node) = &member.node else { continue };
-            node.set_snapshot_settings(snapshots.settings[place % snapshots.settings.len()]);
+            node.set_snapshot_settings(snapshots.settings[index % snapshots.settings.len()]);
             snapshots.check_image(node)?;
             let metadata = node.metadata_partition();
             let reader = metadata.reader();
@@ -125,13 +129,13 @@ impl World {
         Ok(())
     }
 
-    /// In the end, no node has missed the deletion of a topic.
-    pub(super) fn audit_snapshots(&self) -> Result<(), Broken> {
+    /// Final check: no node has missed a topic deletion.
+    pub(super) fn check_topic_deletions(&self) -> Result<(), Broken> {
         for member in &self.members {
             if let Some((node, snapshots)) = member.node.as_ref().zip(self.snapshots.as_ref())
                 && let Some(what) = snapshots.missed_deletion(member, node)
             {
-                return Err(Broken::new(DELETED_GOES, format!("node {} {what}", member.id)));
+                return Err(Broken::new(DELETION_PROPAGATES, format!("node {} {what}", member.id)));
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Where producers, consumers and the brokers' errands run: futures that are polled in turn, on the simulation's clock.
+//! A single-threaded executor for clients and the brokers' background tasks, driven by the simulated clock.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,38 +20,36 @@ use super::broker::SimulatedBroker;
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 
-/// Between two turns of the tasks.
-pub(super) const TURN_MS: u64 = 2;
+/// The interval at which tasks are polled.
+pub(super) const POLL_INTERVAL_MS: u64 = 2;
 
-/// A topic and the index of a partition.
-pub(super) type Place = (Arc<str>, i32);
+pub(super) type TopicPartition = (Arc<str>, i32);
 
-/// A node that runs, or is paused.
+/// A running or paused node.
 #[derive(Clone)]
 pub(super) struct Host {
     pub(super) id: i32,
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
     pub(super) is_paused: bool,
-    /// Its disk has changed what was synced.
-    pub(super) is_damaged: bool,
+    /// Whether synced data on the node's disk was corrupted.
+    pub(super) is_corrupt: bool,
     pub(super) node: Arc<Node>,
     pub(super) coordinators: Arc<Coordinators>,
 }
 
 impl Host {
-    pub(super) fn partition(&self, (topic, index): &Place) -> Option<Arc<Partition>> {
+    pub(super) fn partition(&self, (topic, index): &TopicPartition) -> Option<Arc<Partition>> {
         self.node.topics().partition(topic, *index)
     }
 }
 
-/// Something that goes on.
 struct Task {
-    /// The node and its life, with which it pauses and ends; a client has none.
-    home: Option<(i32, u64)>,
+    /// The owning node and incarnation; `None` for a client. The task pauses and ends with that process.
+    owner: Option<(i32, u64)>,
     future: Pin<Box<dyn Future<Output = ()>>>,
-    /// A broker's own tasks are polled only when woken, so that a lost wake-up shows. Others are polled in every turn.
+    /// Broker tasks are polled only when woken, to expose lost wake-ups. Other tasks are polled on every tick.
     woken: Option<Arc<Woken>>,
-    /// It runs for as long as its process does.
+    /// The task runs until its process ends.
     is_permanent: bool,
 }
 
@@ -66,7 +64,7 @@ impl Wake for Woken {
 impl Task {
     fn of_broker(host: &Host, future: Pin<Box<dyn Future<Output = ()>>>, is_permanent: bool) -> Self {
         Task {
-            home: Some((host.id, host.life)),
+            owner: Some((host.id, host.incarnation)),
             future,
             woken: Some(Arc::new(Woken(AtomicBool::new(true)))),
             is_permanent,
@@ -84,7 +82,7 @@ impl Task {
     }
 }
 
-/// All that goes on. They hold their stage, so that does not hold them.
+/// All running tasks. They hold an `Rc` to their `Stage`, so storing them there would create a cycle.
 #[derive(Default)]
 pub(super) struct Tasks(Vec<Task>);
 
@@ -94,8 +92,8 @@ impl Tasks {
         self.0.iter().all(|task| task.is_permanent)
     }
 
-    /// Lets every task go on as far as it can.
-    pub(super) fn turn<L: 'static>(&mut self, stage: &Rc<Stage<L>>, hosts: &[Host]) {
+    /// Polls every runnable task once.
+    pub(super) fn poll_all<L: 'static>(&mut self, stage: &Rc<Stage<L>>, hosts: &[Host]) {
         stage.hosts.replace(hosts.to_vec());
         for host in hosts {
             let mut brokers = stage.brokers.borrow_mut();
@@ -111,8 +109,10 @@ impl Tasks {
         }
         self.0.append(&mut stage.spawned.borrow_mut());
         self.0.retain_mut(|task| {
-            let home = task.home.map(|home| hosts.iter().find(|it| (it.id, it.life) == home));
-            match home {
+            let owner = task
+                .owner
+                .map(|owner| hosts.iter().find(|it| (it.id, it.incarnation) == owner));
+            match owner {
                 Some(None) => false,
                 Some(Some(host)) if host.is_paused => true,
                 _ => task.poll(),
@@ -124,7 +124,7 @@ impl Tasks {
             self.0
                 .extend(mailbox.tasks.drain(..).map(|task| Task::of_broker(host, task, false)));
             for call in mailbox.calls.drain(..) {
-                stage.spawn(Some((host.id, host.life)), stage.clone().complete(host.id, call));
+                stage.spawn(Some((host.id, host.incarnation)), stage.clone().complete(host.id, call));
             }
         }
         self.0.append(&mut stage.spawned.borrow_mut());
@@ -133,39 +133,40 @@ impl Tasks {
 
     /// Drops a node's broker and tasks, which would otherwise keep its process alive.
     pub(super) fn end_process<L>(&mut self, stage: &Stage<L>, id: i32) {
-        self.0.retain(|task| task.home.is_none_or(|(home, _)| home != id));
+        self.0.retain(|task| task.owner.is_none_or(|(owner, _)| owner != id));
         stage.brokers.borrow_mut().remove(&id);
     }
 }
 
-/// What tasks see of the world, and what they leave for it. They tell the ledger `L` what they do and see.
+/// The context shared by tasks: their view of the simulation and their queued effects. They record their history in the
+/// ledger `L`.
 pub(super) struct Stage<L> {
     pub(super) now: Cell<u64>,
     pub(super) is_faulty: Cell<bool>,
-    /// Clients go home, whatever they are at.
+    /// Tells the clients to exit, even in the middle of their work.
     pub(super) is_closing: Cell<bool>,
-    /// Only while tasks are polled: none may keep a process alive.
+    /// Set only while tasks are polled, so that it does not keep a stopped node alive.
     pub(super) hosts: RefCell<Vec<Host>>,
-    /// Of the nodes that are up.
+    /// The brokers of the running nodes, by node id.
     pub(super) brokers: RefCell<BTreeMap<i32, Arc<SimulatedBroker>>>,
     /// The settings of all share groups.
     pub(super) share_rules: RefCell<Rules>,
     /// Committed batches of dead letters that the ledger has not seen yet.
     pub(super) dead_letters: RefCell<Vec<Bytes>>,
-    /// The ways between nodes on which nothing gets through.
-    closed_ways: RefCell<BTreeSet<(i32, i32)>>,
+    /// The (from, to) node pairs whose link is down.
+    blocked_links: RefCell<BTreeSet<(i32, i32)>>,
     pub(super) ledger: RefCell<L>,
     last_producer_id: Cell<i64>,
     spawned: RefCell<Vec<Task>>,
-    lines: RefCell<Vec<String>>,
+    trace_lines: RefCell<Vec<String>>,
     outcomes: RefCell<Vec<&'static str>>,
-    /// A node that is to be killed, and started again at once.
+    /// A node to kill and restart immediately.
     pub(super) to_restart: Cell<Option<i32>>,
-    /// A partition's leader that is to be paused until another is elected, and is not to hear of that at once.
+    /// A partition leader to pause until a successor is elected. It learns of the election only after a delay.
     pub(super) to_depose: Cell<Option<(i32, GroupId)>>,
-    /// It is a bad moment for coordinators to fail.
-    pub(super) wants_strike: Cell<bool>,
-    pub(super) broken: Cell<Option<Broken>>,
+    /// Set by a task at a critical moment, to make the coordinators fail right then.
+    pub(super) wants_coordinator_restart: Cell<bool>,
+    pub(super) violation: Cell<Option<Broken>>,
     random: RefCell<Random>,
 }
 
@@ -179,24 +180,24 @@ impl<L> Stage<L> {
             brokers: RefCell::default(),
             share_rules: RefCell::default(),
             dead_letters: RefCell::default(),
-            closed_ways: RefCell::default(),
+            blocked_links: RefCell::default(),
             ledger: RefCell::new(ledger),
             last_producer_id: Cell::new(10_000),
             spawned: RefCell::default(),
-            lines: RefCell::default(),
+            trace_lines: RefCell::default(),
             outcomes: RefCell::default(),
             to_restart: Cell::new(None),
             to_depose: Cell::new(None),
-            wants_strike: Cell::new(false),
-            broken: Cell::new(None),
+            wants_coordinator_restart: Cell::new(false),
+            violation: Cell::new(None),
             random: RefCell::new(Random::new(seed)),
         })
     }
 
-    pub(super) fn spawn(&self, home: Option<(i32, u64)>, future: impl Future<Output = ()> + 'static) {
+    pub(super) fn spawn(&self, owner: Option<(i32, u64)>, future: impl Future<Output = ()> + 'static) {
         let future = Box::pin(future);
         self.spawned.borrow_mut().push(Task {
-            home,
+            owner,
             future,
             woken: None,
             is_permanent: false,
@@ -207,10 +208,10 @@ impl<L> Stage<L> {
         self.hosts.borrow().iter().find(|host| host.id == id).cloned()
     }
 
-    /// One of the nodes of which this is so.
-    pub(super) fn some_host(&self, is_so: impl Fn(&Host) -> bool) -> Option<Host> {
+    /// A random node that matches the predicate.
+    pub(super) fn random_host(&self, predicate: impl Fn(&Host) -> bool) -> Option<Host> {
         let hosts = self.hosts.borrow();
-        let fitting: Vec<&Host> = hosts.iter().filter(|host| is_so(host)).collect();
+        let fitting: Vec<&Host> = hosts.iter().filter(|host| predicate(host)).collect();
         self.pick(&fitting).cloned()
     }
 
@@ -227,8 +228,8 @@ impl<L> Stage<L> {
         self.random.borrow_mut().percent(chance)
     }
 
-    /// The same for what happens only while things go wrong.
-    pub(super) fn mishap(&self, chance: u64) -> bool {
+    /// Like `percent`, but always false after the fault phase.
+    pub(super) fn fault_chance(&self, chance: u64) -> bool {
         self.is_faulty.get() && self.percent(chance)
     }
 
@@ -236,18 +237,18 @@ impl<L> Stage<L> {
         self.random.borrow_mut().pick(choices).cloned()
     }
 
-    pub(super) fn say(&self, line: String) {
-        self.lines.borrow_mut().push(line);
+    pub(super) fn trace(&self, line: String) {
+        self.trace_lines.borrow_mut().push(line);
     }
 
     pub(super) fn count(&self, outcome: &'static str) {
         self.outcomes.borrow_mut().push(outcome);
     }
 
-    /// Tells the ledger something; the run ends if that cannot be.
-    pub(super) fn check(&self, tell: impl FnOnce(&mut L) -> Result<(), Broken>) {
-        if let Err(broken) = tell(&mut self.ledger.borrow_mut()) {
-            self.broken.set(self.broken.take().or(Some(broken)));
+    /// Runs a check on the ledger. A violation ends the run.
+    pub(super) fn check(&self, check: impl FnOnce(&mut L) -> Result<(), Broken>) {
+        if let Err(broken) = check(&mut self.ledger.borrow_mut()) {
+            self.violation.set(self.violation.take().or(Some(broken)));
         }
     }
 
@@ -255,24 +256,24 @@ impl<L> Stage<L> {
         self.within(ms, || None::<()>).await;
     }
 
-    /// What `look` finds, unless that takes longer.
-    pub(super) async fn within<T>(&self, ms: u64, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    /// Polls until `poll` returns `Some`, for at most `ms`.
+    pub(super) async fn within<T>(&self, ms: u64, mut poll: impl FnMut() -> Option<T>) -> Option<T> {
         let until = self.now.get() + ms;
-        poll_fn(|_| match look() {
+        poll_fn(|_| match poll() {
             None if self.now.get() < until => Poll::Pending,
             found => Poll::Ready(found),
         })
         .await
     }
 
-    /// Whether a message arrives, between these nodes or between one and a client.
-    pub(super) async fn travel(&self, way: Option<(i32, i32)>) -> bool {
-        if way.is_some_and(|way| self.closed_ways.borrow().contains(&way)) || self.mishap(1) {
+    /// Simulates a message's network delay, and returns whether it arrives. `link` is `None` for client traffic.
+    pub(super) async fn transmit(&self, link: Option<(i32, i32)>) -> bool {
+        if link.is_some_and(|link| self.blocked_links.borrow().contains(&link)) || self.fault_chance(1) {
             return false;
         }
         let longest_ms = match () {
-            () if self.mishap(1) => 1_500,
-            () if self.mishap(8) => 100,
+            () if self.fault_chance(1) => 1_500,
+            () if self.fault_chance(8) => 100,
             () => 2,
         };
         self.sleep(self.between(0, longest_ms)).await;
@@ -281,18 +282,18 @@ impl<L> Stage<L> {
 }
 
 impl World {
-    /// Before a turn: shows the stage how things stand, and answers the nodes that are up.
-    pub(super) fn set_stage<L>(&self, stage: &Stage<L>) -> Vec<Host> {
+    /// Copies the simulation's state to the `Stage` before tasks are polled. Returns the running nodes.
+    pub(super) fn prepare_poll<L>(&self, stage: &Stage<L>) -> Vec<Host> {
         stage.now.set(self.now);
         stage.is_faulty.set(self.is_faulty);
         let closed = self.links.iter().filter(|(_, link)| !link.is_open());
-        stage.closed_ways.replace(closed.map(|(way, _)| *way).collect());
+        stage.blocked_links.replace(closed.map(|(link, _)| *link).collect());
         let hosts = self.members.iter().filter_map(|member| {
             Some(Host {
                 id: member.id,
-                life: member.life,
+                incarnation: member.incarnation,
                 is_paused: member.paused_until > self.now,
-                is_damaged: member.is_damaged,
+                is_corrupt: member.is_corrupt,
                 node: member.node.clone()?,
                 coordinators: member.coordinators.clone()?,
             })
@@ -300,10 +301,10 @@ impl World {
         hosts.collect()
     }
 
-    /// After a turn: does what the tasks have left, and sees to the next.
-    pub(super) fn clear_stage<L>(&mut self, stage: &Stage<L>, next: Event) -> Result<(), Broken> {
-        for line in stage.lines.take() {
-            self.say(|| line);
+    /// Applies the effects that the tasks queued, and schedules the next poll.
+    pub(super) fn finish_poll<L>(&mut self, stage: &Stage<L>, next: Event) -> Result<(), Broken> {
+        for line in stage.trace_lines.take() {
+            self.trace(|| line);
         }
         for outcome in stage.outcomes.take() {
             self.report.outcome(outcome);
@@ -315,13 +316,13 @@ impl World {
         if let Some((id, group)) = stage.to_depose.take() {
             let ms = self.random.between(1_800, 3_000);
             self.pause(id, ms);
-            self.unheard.insert((id, group));
-            self.at(self.now + ms + 300, Event::Hear(id, group));
+            self.blocked_groups.insert((id, group));
+            self.at(self.now + ms + 300, Event::Unblock(id, group));
         }
-        if stage.wants_strike.take() {
-            self.strike_coordinators();
+        if stage.wants_coordinator_restart.take() {
+            self.restart_coordinators();
         }
-        self.at(self.now + TURN_MS, next);
-        stage.broken.take().map_or(Ok(()), Err)
+        self.at(self.now + POLL_INTERVAL_MS, next);
+        stage.violation.take().map_or(Ok(()), Err)
     }
 }

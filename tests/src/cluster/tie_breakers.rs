@@ -1,7 +1,7 @@
 //! Runs in which topics have replication factor 2 and a tie-breaker. They are reassigned, and moves are cancelled.
 //!
-//! Checked in addition: with any one node down, every partition takes writes and no tie-breaker stays the leader; and a write that
-//! needs two racks is in both when it is acknowledged.
+//! Additional checks: with any one node down, every partition accepts writes and no tie-breaker remains leader; a write
+//! that requires two racks is in both when it is acknowledged.
 
 use node::metadata::Decision;
 use node::metadata::decide::{TieBreakerPlacer, cancel_move, move_replicas};
@@ -14,13 +14,13 @@ use uuid::Uuid;
 
 use super::Clients;
 use super::admin::partitions_of;
-use super::answers::Waiting;
+use super::answers::PendingWrite;
 use super::fragile::FRAGILE;
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
 /// In runs with plain producers and no moves, this topic has a `min.insync.replicas` above its replication factor.
-const STRICT: &str = "a";
+const STRICT_TOPIC: &str = "a";
 
 fn group_of(image: &Image, topic: &str, index: i32) -> Option<GroupId> {
     Some(GroupId::new(image.topic(topic)?.id, index))
@@ -28,7 +28,7 @@ fn group_of(image: &Image, topic: &str, index: i32) -> Option<GroupId> {
 
 impl World {
     fn is_strict(&self, topic: &str) -> bool {
-        topic == STRICT && self.tiering.is_none() && !self.options.moves && self.options.clients == Clients::Plain
+        topic == STRICT_TOPIC && self.tiering.is_none() && !self.options.moves && self.options.clients == Clients::Plain
     }
 
     /// Raises `weir.version` if the run needs it. Returns whether topics can be created.
@@ -40,14 +40,15 @@ impl World {
         false
     }
 
-    /// Three nodes are in two racks in half of the runs, so that tie-breakers share one.
+    /// Half of the three-node runs use two racks, so that a tie-breaker shares a rack with a replica.
     pub(super) fn rack_of(&self, id: i32) -> Option<String> {
         let has_racks = self.options.has_tie_breakers && self.options.nodes == 3 && (self.seed / 4).is_multiple_of(2);
         has_racks.then(|| format!("rack-{}", id % 2))
     }
 
-    /// The records of a topic's partitions, given with three replicas: the controller chooses the third one. If it finds none, as
-    /// when nodes are cordoned, the partition keeps three listed replicas.
+    /// Builds a topic's partition records from three-replica assignments, replacing the third replica with a
+    /// tie-breaker. If none can be placed, for example because nodes are cordoned, the partitions keep three regular
+    /// replicas.
     pub(super) fn with_tie_breakers(
         &self,
         image: &Image,
@@ -73,7 +74,7 @@ impl World {
 
     /// The records of a reassignment, as the controller makes them. Without a third node, only a lost node's replicas move.
     pub(super) fn move_with_tie_breaker(&self, image: &Image, group: GroupId, listed: &[i32]) -> Vec<Record> {
-        let records = match self.gone {
+        let records = match self.dead_node {
             Some(_) if listed.len() == 2 => return move_replicas(image, group, listed, None),
             _ => TieBreakerPlacer::new(image, true).reassign(group, listed),
         };
@@ -98,14 +99,15 @@ impl World {
             Decision::from_iter(records.into_iter().filter(|_| is_safe))
         });
         if cancelled.is_ok_and(|it| it.end.is_some()) {
-            self.say(|| format!("the reassignment of {topic}-{index} is cancelled"));
+            self.trace(|| format!("the reassignment of {topic}-{index} is cancelled"));
             self.report.fault("a cancelled reassignment");
         }
         self.send_all();
     }
 
-    /// If a broker would acknowledge this committed batch of [`STRICT`] in two racks, both listed replicas must have it.
-    pub(super) fn check_both_racks(&self, waiting: &Waiting) -> Result<(), Broken> {
+    /// If a broker would acknowledge this committed batch of [`STRICT_TOPIC`] in a two-rack cluster, both regular
+    /// replicas must have it.
+    pub(super) fn check_both_racks(&self, waiting: &PendingWrite) -> Result<(), Broken> {
         let (partition, end) = (&waiting.partition, waiting.end);
         if self.rack_of(waiting.node).is_none() || !self.is_strict(&partition.topic) {
             return Ok(());
@@ -116,9 +118,9 @@ impl World {
         }
         let lacks_it = |id: &i32| {
             let member = self.member(*id);
-            let is_sound = member.lost_disks == 0 && self.weak != Some(*id);
+            let is_sound = member.lost_disks == 0 && self.lossy_node != Some(*id);
             let node = member.node.as_ref().filter(|_| is_sound);
-            let replica = node.and_then(|node| node.topics().partition(STRICT, partition.id.partition));
+            let replica = node.and_then(|node| node.topics().partition(STRICT_TOPIC, partition.id.partition));
             replica.is_some_and(|it| it.out_of_service().is_none() && it.reader().end_offset() < end.offset)
         };
         let mut listed = image.placement(partition.id).into_iter().flat_map(|it| it.listed);
@@ -134,33 +136,34 @@ impl World {
         }
     }
 
-    /// After the faults: one node is down, nobody moves its replicas, and everything goes on.
+    /// After the faults, checks that clients make progress while one node is down and its replicas are not reassigned.
     pub(super) fn survive_one_node(&mut self) -> Result<(), Broken> {
         self.wait_until("the cluster does not settle", |world| {
             world.controller().is_some_and(|controller| {
                 let image = controller.image();
                 let is_settled = partitions_of(&image).all(|(_, _, known)| !known.is_changing());
-                is_settled && world.have_all_disks(&image) && world.all_know_the_voters()
+                is_settled && world.are_disks_registered(&image) && world.all_know_the_voters()
             })
         })?;
         let any = self.random.between(1, self.options.nodes as u64) as i32;
-        let id = self.weak.unwrap_or(any);
+        let id = self.lossy_node.unwrap_or(any);
         self.producers.retain(|producer| producer.topic != FRAGILE);
-        self.down = Some(id);
+        self.held_down = Some(id);
         match self.random.percent(50) {
             true => self.stop(id, "killed, and stays down", |member, _| member.kill(false)),
             false => self.stop(id, "stopped, and stays down", |member, _| member.stop()),
         }
-        self.go_on("replication factor 2 does not survive the loss of a node")?;
+        self.await_progress("replication factor 2 does not survive the loss of a node")?;
         self.wait_until("a tie-breaker leads, or acks=all is refused", |world| {
             world.serves_without(id)
         })?;
-        self.down = None;
+        self.held_down = None;
         self.at(self.now + 1, Event::Start(id));
         self.wait_until("the node does not return", |world| world.member(id).is_up())
     }
 
-    /// Whether each partition with a tie-breaker has a listed leader that has noticed the node's absence and accepts `acks=all`.
+    /// Whether each partition with a tie-breaker is led by a regular replica that has noticed the outage and accepts
+    /// `acks=all`.
     fn serves_without(&self, down: i32) -> bool {
         let Some(controller) = self.controller() else {
             return false;

@@ -1,4 +1,4 @@
-//! The scheduler: what happens when.
+//! The simulation's state and event loop.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,16 +6,16 @@ use std::sync::Arc;
 use node::{FaultKind, Partition};
 use storage::journal::GroupId;
 
-use super::admin::{Deletion, PASSING, TOPICS};
-use super::answers::Answers;
+use super::admin::{Deletion, TOPICS, TRANSIENT};
+use super::answers::PendingWrites;
 use super::check::History;
 use super::fragile::{FRAGILE, Fragile};
-use super::groups::Assigned;
-use super::link::{Link, Parcel};
+use super::groups::GroupWorkload;
+use super::link::{Link, Packet};
 use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
-use super::promises::Promises;
+use super::promises::RaftChecker;
 use super::quorum::Voters;
 use super::rebalancing::Rebalancing;
 use super::restarts::Restarts;
@@ -25,85 +25,83 @@ use super::transactions::Transactions;
 use super::{Clients, Options, Workload};
 use crate::simulation::{Broken, Random, Report, Trace};
 
-const SOUND: &str = "a replica fails only where its disk does";
+const NO_SPURIOUS_FAULTS: &str = "a replica fails only where its disk does";
 
-/// What happens.
 pub(super) enum Event {
-    /// Timers.
-    Housekeep(i32),
-    /// The flusher, and what follows partitions.
-    Work(i32),
-    Deliver(Parcel),
+    /// Runs a node's timers.
+    Maintenance(i32),
+    /// Runs a node's flusher and partition subscribers.
+    BackgroundWork(i32),
+    Deliver(Packet),
     Produce(usize),
     Fault,
     Start(i32),
-    /// Orderly stops begin, and take their next step.
+    /// Starts and advances controlled shutdowns.
     Restart,
     /// Nodes connect to each other.
     Connect,
-    /// Who administers the cluster looks after it.
+    /// Runs administrative actions and periodic checks.
     Administer,
-    /// Some partition is to be held by other nodes.
+    /// Reassigns a random partition.
     Reassign,
     /// Each node does a pass of rebalancing.
     Rebalance,
-    /// A topic is deleted, or made anew.
-    RenewTopic,
-    /// Records are deleted.
+    /// Deletes or recreates the transient topic.
+    ToggleTopic,
     DeleteRecords,
-    /// A group commits an offset, or asks for one.
+    /// A group commits or fetches an offset.
     Offsets,
-    /// A node goes on after a pause: somebody asks before it has heard of anything.
-    Awake(i32),
-    /// A node gets a group's messages again.
-    Hear(i32, GroupId),
-    /// The clients of transactions go on, and what brokers do for them.
-    Transact,
-    /// The same for the members of groups.
-    Consume,
+    /// A paused node resumes, and gets an offset fetch before any message from its peers.
+    Resume(i32),
+    /// A node receives a Raft group's messages again.
+    Unblock(i32, GroupId),
+    /// Polls the transactional clients and the brokers' tasks.
+    TickTransactions,
+    /// Polls the group members and the brokers' tasks.
+    TickGroups,
     /// Metadata snapshots are configured and checked.
     Snapshots,
-    /// The remote store, the tasks of tiered storage and its clients go on.
+    /// Advances the object store, the tiered storage tasks and their clients.
     Tiering,
 }
 
-/// Everything.
+/// The entire state of a run.
 pub(super) struct World {
     pub(super) seed: u64,
     pub(super) options: Options,
     pub(super) members: Vec<Member>,
     pub(super) links: BTreeMap<(i32, i32), Link>,
-    /// Nodes, each with a group whose messages to it are lost.
-    pub(super) unheard: BTreeSet<(i32, GroupId)>,
+    /// Messages are dropped for these pairs of receiving node and Raft group.
+    pub(super) blocked_groups: BTreeSet<(i32, GroupId)>,
     pub(super) producers: Vec<Producer>,
-    pub(super) answers: Answers,
+    pub(super) pending_writes: PendingWrites,
     pub(super) groups: Groups,
     pub(super) transactions: Option<Transactions>,
-    pub(super) assigned: Option<Assigned>,
+    pub(super) group_workload: Option<GroupWorkload>,
     pub(super) rebalancing: Option<Rebalancing>,
     pub(super) voters: Option<Voters>,
     pub(super) snapshots: Option<Snapshots>,
     pub(super) tiering: Option<Tiering>,
     pub(super) history: History,
-    pub(super) promises: Promises,
+    pub(super) raft_checker: RaftChecker,
     pub(super) restarts: Restarts,
     pub(super) random: Random,
     events: BTreeMap<(u64, u64), Event>,
     scheduled: u64,
     /// Simulated milliseconds.
     pub(super) now: u64,
-    /// Whether things go wrong.
+    /// Whether the run is in its fault phase.
     pub(super) is_faulty: bool,
-    /// The node whose disk may lose what it has synced, and whatever a failed sync covered.
-    pub(super) weak: Option<i32>,
-    /// The nodes that have known the voters of the metadata at some time.
-    pub(super) knowing_voters: BTreeSet<i32>,
+    /// The only node whose disk may lose synced data, or the data covered by a failed sync.
+    pub(super) lossy_node: Option<i32>,
+    /// The nodes that have learned the metadata voter set at some point.
+    pub(super) bootstrapped: BTreeSet<i32>,
     pub(super) fragile: Fragile,
     pub(super) deletion: Option<Deletion>,
     /// A node that never comes back.
-    pub(super) gone: Option<i32>,
+    pub(super) dead_node: Option<i32>,
     /// A node that is not restarted for now.
-    pub(super) down: Option<i32>,
+    pub(super) held_down: Option<i32>,
     pub(super) report: Report,
     trace: Trace,
 }
@@ -115,31 +113,31 @@ impl World {
         for (topic, partitions) in TOPICS.into_iter().filter(|(topic, _)| !topic.starts_with("__")) {
             for index in 0..partitions {
                 let id = producers.len() as i64;
-                // One that is idempotent would stop where records are lost.
+                // An idempotent producer would fail with a sequence error after records are lost.
                 if topic != FRAGILE {
                     producers.push(Producer::new(1_000 + id, topic, index));
                 }
                 producers.push(Producer::new(-1, topic, index));
             }
         }
-        producers.push(Producer::new(2_000, PASSING, 0));
+        producers.push(Producer::new(2_000, TRANSIENT, 0));
         match options.clients {
             _ if options.tiered.is_some() => producers.clear(),
             Clients::Plain => {}
-            // Its batches lie between theirs.
+            // Keep one plain producer, to interleave its batches with the transactions.
             Clients::Transactions => producers.truncate(1),
             Clients::Groups => producers.clear(),
         }
-        let weak = random
+        let lossy_node = random
             .percent(40)
             .then(|| random.between(1, options.nodes as u64) as i32);
         // Two voters do not survive a disk that loses data.
-        let weak = weak.filter(|_| !options.restarts || options.replicas > 2);
-        let weak = weak.filter(|_| options.nodes > 1 && options.tiered != Some(Workload::Cached));
+        let lossy_node = lossy_node.filter(|_| !options.restarts || options.replicas > 2);
+        let lossy_node = lossy_node.filter(|_| options.nodes > 1 && options.tiered != Some(Workload::Cached));
         let fragile = if random.percent(65) || options.tiered == Some(Workload::Cached) {
             Fragile::Cached
         } else {
-            Fragile::OfTwo
+            Fragile::TwoReplicas
         };
         let mut world = World {
             seed,
@@ -148,12 +146,12 @@ impl World {
                 .map(|id| Member::new(id, &options, &mut random))
                 .collect(),
             links: BTreeMap::new(),
-            unheard: BTreeSet::new(),
+            blocked_groups: BTreeSet::new(),
             producers,
-            answers: Answers::default(),
+            pending_writes: PendingWrites::default(),
             groups: Groups::default(),
             transactions: (options.clients == Clients::Transactions).then(|| Transactions::new(random.next())),
-            assigned: (options.clients == Clients::Groups).then(|| Assigned::new(random.next())),
+            group_workload: (options.clients == Clients::Groups).then(|| GroupWorkload::new(random.next())),
             rebalancing: options
                 .rebalances
                 .then(|| Rebalancing::new(seed, options.nodes, options.replicas as i32)),
@@ -163,19 +161,19 @@ impl World {
                 .tiered
                 .map(|workload| Tiering::new(seed, workload, options.nodes)),
             history: History::default(),
-            promises: Promises::default(),
+            raft_checker: RaftChecker::default(),
             restarts: Restarts::default(),
             random,
             events: BTreeMap::new(),
             scheduled: 0,
             now: 0,
             is_faulty: true,
-            weak,
-            knowing_voters: BTreeSet::new(),
+            lossy_node,
+            bootstrapped: BTreeSet::new(),
             fragile,
             deletion: None,
-            gone: None,
-            down: None,
+            dead_node: None,
+            held_down: None,
             report: Report {
                 seeds: 1,
                 ..Report::default()
@@ -186,11 +184,11 @@ impl World {
             let first = world.random.between(0, 200);
             world.at(first, Event::Start(id));
             let phase = world.random.between(0, 20);
-            world.at(phase, Event::Housekeep(id));
-            world.at(phase, Event::Work(id));
+            world.at(phase, Event::Maintenance(id));
+            world.at(phase, Event::BackgroundWork(id));
         }
-        for place in 0..world.producers.len() {
-            world.at(1, Event::Produce(place));
+        for index in 0..world.producers.len() {
+            world.at(1, Event::Produce(index));
         }
         world.at(1, Event::Connect);
         world.at(1, Event::Administer);
@@ -205,13 +203,13 @@ impl World {
         }
         world.at(1, Event::Offsets);
         match options.clients {
-            Clients::Transactions => world.at(0, Event::Transact),
-            Clients::Plain | Clients::Groups => world.at(1_500, Event::RenewTopic),
+            Clients::Transactions => world.at(0, Event::TickTransactions),
+            Clients::Plain | Clients::Groups => world.at(1_500, Event::ToggleTopic),
         }
         if options.clients == Clients::Groups {
-            world.at(0, Event::Consume);
+            world.at(0, Event::TickGroups);
         }
-        // What is deleted cannot be missed.
+        // DeleteRecords can hide lost records, so most transaction and group runs omit it.
         if options.clients == Clients::Plain || world.random.percent(25) {
             world.at(1_500, Event::DeleteRecords);
         }
@@ -221,7 +219,7 @@ impl World {
         if options.moves {
             world.at(2_000, Event::Reassign);
         }
-        if options.plot.is_none() {
+        if options.scenario.is_none() {
             let first_fault = world.random.between(500, 3_000);
             world.at(first_fault, Event::Fault);
         }
@@ -236,7 +234,7 @@ impl World {
         self.report
     }
 
-    pub(super) fn say(&mut self, line: impl FnOnce() -> String) {
+    pub(super) fn trace(&mut self, line: impl FnOnce() -> String) {
         self.trace.step = self.now;
         self.trace.line(&line());
     }
@@ -258,7 +256,7 @@ impl World {
         self.events.insert((time, self.scheduled), event);
     }
 
-    /// The nodes that take themselves for a partition's leader.
+    /// The running nodes that believe they lead the partition.
     pub(super) fn leaders_of(&self, topic: &str, index: i32) -> Vec<(i32, Arc<Partition>)> {
         let running = self.members.iter().filter(|member| member.paused_until <= self.now);
         let led = running.filter_map(|member| {
@@ -269,24 +267,24 @@ impl World {
         led.collect()
     }
 
-    /// Faults for a while, then calm.
-    pub(super) fn live(&mut self) -> Result<(), Broken> {
+    /// Runs the fault phase, the recovery phase and the final checks.
+    pub(super) fn run(&mut self) -> Result<(), Broken> {
         let options = self.options;
-        self.say(|| format!("{options:?}"));
+        self.trace(|| format!("{options:?}"));
         if self.tiering.is_some() {
-            return self.live_tiered();
+            return self.run_tiered();
         }
-        match self.options.plot {
-            Some(plot) => self.play(plot)?,
+        match self.options.scenario {
+            Some(scenario) => self.run_scenario(scenario)?,
             None => self.run_until(self.options.faulty_ms)?,
         }
-        self.calm()?;
+        self.run_recovery_phase()?;
         self.audit_transactions()?;
-        self.audit_snapshots()?;
-        for (id, partition) in self.sound_replicas() {
-            self.history.check_whole(id, &partition)?;
+        self.check_topic_deletions()?;
+        for (id, partition) in self.healthy_replicas() {
+            self.history.check_replica_log(id, &partition)?;
         }
-        let acknowledged = self.history.check_acknowledged(|group| self.exists(group))?;
+        let acknowledged = self.history.check_acknowledged(|group| self.partition_exists(group))?;
         *self.report.outcomes.entry("acknowledged").or_default() += acknowledged;
         *self
             .report
@@ -304,43 +302,44 @@ impl World {
             let passed = time - self.now;
             self.now = time;
             self.members.iter_mut().for_each(|member| member.advance(passed));
-            self.happen(event)?;
+            self.handle_event(event)?;
         }
         Ok(())
     }
 
-    fn happen(&mut self, event: Event) -> Result<(), Broken> {
+    fn handle_event(&mut self, event: Event) -> Result<(), Broken> {
         match event {
-            Event::Housekeep(id) => {
-                self.at(self.now + 20, Event::Housekeep(id));
+            Event::Maintenance(id) => {
+                self.at(self.now + 20, Event::Maintenance(id));
                 self.with_member(id, |member, random| {
-                    member.housekeep(random);
+                    member.run_maintenance(random);
                     true
                 })?;
-                self.check_troubles(id)
+                self.check_partition_faults(id)
             }
-            Event::Work(id) => {
+            Event::BackgroundWork(id) => {
                 let next = self.random.between(1, if self.tiering.is_some() { 20 } else { 6 });
-                self.at(self.now + next, Event::Work(id));
+                self.at(self.now + next, Event::BackgroundWork(id));
                 let now = self.now;
-                self.with_member(id, |member, random| member.work(now, random))?;
+                self.with_member(id, |member, random| member.run_background_work(now, random))?;
                 self.install(id)
             }
-            Event::Deliver(parcel) => self.deliver(parcel),
-            Event::Produce(place) => {
-                if place < self.producers.len() {
+            Event::Deliver(packet) => self.deliver(packet),
+            Event::Produce(index) => {
+                if index < self.producers.len() {
                     let next = self.random.between(1, 20);
-                    self.at(self.now + next, Event::Produce(place));
-                    let answer = self.produce(place)?;
-                    *self.report.outcomes.entry(answer).or_default() += 1;
-                    if answer == "written" {
+                    self.at(self.now + next, Event::Produce(index));
+                    let outcome = self.produce(index)?;
+                    *self.report.outcomes.entry(outcome).or_default() += 1;
+                    if outcome == "written" {
                         self.send_all();
                     }
                 }
                 Ok(())
             }
             Event::Fault => {
-                // A transaction needs several leaders at once, and a group some time with one.
+                // Space faults further apart: a transaction needs several leaders at once, and a group needs a stable
+                // coordinator.
                 let longest = if self.options.clients == Clients::Plain {
                     900
                 } else {
@@ -349,7 +348,7 @@ impl World {
                 let next = self.random.between(20, longest);
                 self.at(self.now + next, Event::Fault);
                 if self.is_faulty {
-                    self.fault();
+                    self.inject_fault();
                 }
                 Ok(())
             }
@@ -366,22 +365,22 @@ impl World {
             }
             Event::Administer => {
                 self.at(self.now + 50, Event::Administer);
-                self.note_founding();
+                self.track_bootstrap();
                 self.administer();
                 if self.tiering.is_some() {
                     return Ok(());
                 }
                 self.watch_quorum()?;
                 if self.is_faulty && self.random.percent(10) {
-                    self.recover();
+                    self.recover_uncleanly();
                 }
                 if self.is_faulty && self.options.clients != Clients::Groups {
                     self.ask_for_producer_ids();
                 }
-                self.answer_late()?;
-                // One node after the other.
-                self.check_promises(1 + (self.now / 50 % self.options.nodes as u64) as i32)?;
-                self.check_settled()
+                self.poll_pending_writes()?;
+                // Check one node per event, round-robin.
+                self.check_raft_invariants(1 + (self.now / 50 % self.options.nodes as u64) as i32)?;
+                self.check_completed_moves()
             }
             Event::Reassign => {
                 let next = self.random.between(100, 1_500);
@@ -389,16 +388,16 @@ impl World {
                 if self.is_faulty {
                     self.reassign();
                     if self.random.percent(15) {
-                        self.cordon();
+                        self.toggle_cordon();
                     }
                 }
                 Ok(())
             }
-            Event::RenewTopic => {
+            Event::ToggleTopic => {
                 let next = self.random.between(100, 3_000);
-                self.at(self.now + next, Event::RenewTopic);
+                self.at(self.now + next, Event::ToggleTopic);
                 if self.is_faulty {
-                    self.renew_topic();
+                    self.toggle_transient_topic();
                 }
                 Ok(())
             }
@@ -413,19 +412,19 @@ impl World {
                 self.at(self.now + next, Event::DeleteRecords);
                 Ok(())
             }
-            Event::Hear(id, group) => {
-                self.unheard.remove(&(id, group));
+            Event::Unblock(id, group) => {
+                self.blocked_groups.remove(&(id, group));
                 Ok(())
             }
             Event::Rebalance => self.rebalance(),
-            Event::Snapshots => self.tend_snapshots(),
-            Event::Tiering => self.turn_tiering(),
-            Event::Transact => self.transact(),
-            Event::Consume => self.consume(),
-            Event::Awake(_) if self.tiering.is_some() => Ok(()),
-            Event::Awake(id) => self.ask_for_offsets(Some(id)),
+            Event::Snapshots => self.tick_snapshots(),
+            Event::Tiering => self.tick_tiering(),
+            Event::TickTransactions => self.tick_transactions(),
+            Event::TickGroups => self.tick_groups(),
+            Event::Resume(_) if self.tiering.is_some() => Ok(()),
+            Event::Resume(id) => self.send_offset_request(Some(id)),
             Event::Offsets => {
-                // Members commit for themselves, and each batch makes a run longer.
+                // Commit less often here: group members commit their own offsets, and every batch slows the run.
                 let longest = if self.options.clients == Clients::Groups {
                     200
                 } else {
@@ -433,12 +432,12 @@ impl World {
                 };
                 let next = self.random.between(1, longest);
                 self.at(self.now + next, Event::Offsets);
-                self.ask_for_offsets(None)
+                self.send_offset_request(None)
             }
         }
     }
 
-    /// Does something on a node that is up, then sends what it has to say, and looks at what it shows.
+    /// Runs `act` on a running node, then sends the node's messages and checks its state.
     pub(super) fn with_node(&mut self, id: i32, act: impl FnOnce(&node::Node)) -> Result<(), Broken> {
         self.with_member(id, |member, _| {
             if let Some(node) = &member.node {
@@ -448,7 +447,7 @@ impl World {
         })
     }
 
-    /// `act` answers whether it has done anything.
+    /// `act` returns whether it did any work.
     pub(super) fn with_member(
         &mut self,
         id: i32,
@@ -465,39 +464,39 @@ impl World {
         if !act(member, &mut self.random) {
             return Ok(());
         }
-        let is_damaged = member.is_damaged;
+        let is_corrupt = member.is_corrupt;
         self.send(id);
         if self.tiering.is_some() {
-            return self.look_at_tiers(id);
+            return self.observe_tiers(id);
         }
-        if self.promises.see_image(&node) {
-            self.check_promises(id)?;
+        if self.raft_checker.observe_image(&node) {
+            self.check_raft_invariants(id)?;
         }
-        self.history.look(&node, is_damaged)
+        self.history.observe(&node, is_corrupt)
     }
 
-    pub(super) fn check_promises(&mut self, id: i32) -> Result<(), Broken> {
+    pub(super) fn check_raft_invariants(&mut self, id: i32) -> Result<(), Broken> {
         let member = &self.members[id as usize - 1];
         let node = member.node.as_ref();
-        node.map_or(Ok(()), |node| self.promises.check(node, member.directory()))
+        node.map_or(Ok(()), |node| self.raft_checker.check(node, member.directory()))
     }
 
-    /// Whether a node says of some partition what it has no reason for.
-    fn check_troubles(&mut self, id: i32) -> Result<(), Broken> {
+    /// Checks that every partition fault that a node reports is explained by an injected disk fault.
+    fn check_partition_faults(&mut self, id: i32) -> Result<(), Broken> {
         let member = self.member(id);
-        let (Some(node), is_weak) = (&member.node, self.weak == Some(id)) else {
+        let (Some(node), is_lossy) = (&member.node, self.lossy_node == Some(id)) else {
             return Ok(());
         };
         let topics = node.topics().load_full();
         let metadata = node.metadata_partition();
         for partition in topics.partitions().chain([&metadata]) {
-            let Some(trouble) = partition.trouble() else { continue };
-            let is_damaged = trouble.kind == FaultKind::Damaged;
-            let may_be = if is_damaged { is_weak } else { member.has_refused() };
-            if !may_be {
+            let Some(fault) = partition.trouble() else { continue };
+            let is_corrupt = fault.kind == FaultKind::Damaged;
+            let is_explained = if is_corrupt { is_lossy } else { member.had_disk_errors() };
+            if !is_explained {
                 return Err(Broken::new(
-                    SOUND,
-                    format!("{partition} of node {id} is {}: {}", trouble.kind, trouble.reason),
+                    NO_SPURIOUS_FAULTS,
+                    format!("{partition} of node {id} is {}: {}", fault.kind, fault.reason),
                 ));
             }
         }

@@ -1,13 +1,13 @@
-//! Time as the schedule wants it.
+//! A clock controlled by the simulation.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use node::Clock;
 
-/// When every run begins, milliseconds since the epoch.
+/// The start time of every run, in Unix milliseconds.
 const START_MS: i64 = 1_700_000_000_000;
 
-/// Both clocks of a node; they move when told to.
+/// A node's wall clock and monotonic clock, advanced manually.
 #[derive(Debug)]
 pub(crate) struct SimulatedClock {
     wall_ms: AtomicI64,
@@ -25,13 +25,12 @@ impl SimulatedClock {
         }
     }
 
-    /// Lets time pass.
     pub(crate) fn advance(&self, ms: u64) {
         self.wall_ms.fetch_add(ms as i64, Ordering::Relaxed);
         self.monotonic_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// Somebody sets the wall clock back.
+    /// Sets the wall clock back.
     pub(crate) fn set_back(&self, ms: u64) {
         self.wall_ms.fetch_sub(ms as i64, Ordering::Relaxed);
         self.behind_ms.fetch_add(ms as i64, Ordering::Relaxed);
@@ -42,13 +41,13 @@ impl SimulatedClock {
         self.behind_ms.fetch_sub(ms, Ordering::Relaxed);
     }
 
-    /// What the wall clock would say if nobody had set it.
-    pub(crate) fn latest_wall_ms(&self) -> i64 {
+    /// The wall time without any injected skew.
+    pub(crate) fn true_wall_ms(&self) -> i64 {
         self.wall_ms() + self.behind_ms.load(Ordering::Relaxed)
     }
 
-    /// Somebody sets the wall clock right.
-    pub(crate) fn set_right(&self) {
+    /// Resets the wall clock to the true time.
+    pub(crate) fn clear_skew(&self) {
         let behind = self.behind_ms.swap(0, Ordering::Relaxed);
         self.wall_ms.fetch_add(behind, Ordering::Relaxed);
     }

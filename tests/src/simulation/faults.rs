@@ -1,4 +1,4 @@
-//! What goes wrong: of the disk, of the process, of the power.
+//! Fault injection: disk errors, process kills and power cuts.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use storage::log::{HeaderWalk, Step};
 use super::report::Broken;
 use super::world::{DATA, World};
 
-/// Disk faults that an operation is told of.
+/// Disk faults that make an operation return an error.
 pub(crate) const ERRORS: [Fault; 7] = [
     Fault::ReadError,
     Fault::NoDescriptor,
@@ -19,88 +19,87 @@ pub(crate) const ERRORS: [Fault; 7] = [
     Fault::SyncDirError,
     Fault::SyncFilesystemError,
 ];
-/// Those after which what was written may be gone.
+/// Faults after which written data may be lost.
 const SYNC_ERRORS: [Fault; 3] = [Fault::SyncDataError, Fault::SyncDirError, Fault::SyncFilesystemError];
 
-/// Those after which names are in doubt that no later sync of their directory makes durable. Filesystems with a journal
-/// give up then, and take no more writes before a reboot.
-pub(crate) const NAME_ERRORS: [Fault; 2] = [Fault::SyncDirError, Fault::SyncFilesystemError];
+/// Faults that leave directory entries non-durable, even after a later sync. Journaling filesystems then reject writes
+/// until a reboot.
+pub(crate) const DIR_SYNC_ERRORS: [Fault; 2] = [Fault::SyncDirError, Fault::SyncFilesystemError];
 
-/// How the machine is to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StopKind {
     Kill,
     PowerCut,
 }
 
-/// A stop in the middle of an operation to come.
+/// A stop scheduled for the middle of a future disk operation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PlannedStop {
     pub(crate) at: u64,
     pub(crate) kind: StopKind,
 }
 
-/// What has gone wrong since the last start that nothing disturbed.
+/// The faults since the last fault-free start.
 #[derive(Debug, Default)]
-pub(crate) struct Trouble {
+pub(crate) struct FaultHistory {
     /// The power was cut.
     pub(crate) power_cut: bool,
-    /// Counts of [`ERRORS`] when the present life of the node began.
+    /// The count of [`ERRORS`] when the current process started.
     errors_before: u64,
-    /// Counts of [`SYNC_ERRORS`] at the last calm start.
+    /// The count of [`SYNC_ERRORS`] at the last fault-free start.
     sync_errors_before: u64,
-    /// Counts of [`NAME_ERRORS`] at the last power cut.
-    name_errors_before: u64,
-    /// A fault of the disk has struck since the last calm start.
+    /// The count of [`DIR_SYNC_ERRORS`] at the last power cut.
+    dir_errors_before: u64,
+    /// Whether a disk fault has occurred since the last fault-free start.
     pub(crate) disk: bool,
-    /// The disk has little room.
-    is_small: bool,
-    /// It had little room some time in this life of the node.
-    was_small: bool,
+    is_low_on_space: bool,
+    /// Whether the disk was low on space at any time since the process started.
+    was_low_on_space: bool,
 }
 
 impl World {
-    pub(crate) fn struck(&self, faults: &[Fault]) -> u64 {
+    pub(crate) fn count_faults(&self, faults: &[Fault]) -> u64 {
         let counts = self.disk.fault_counts();
         faults.iter().filter_map(|fault| counts.get(fault)).sum()
     }
 
-    /// Whether a disk fault has struck in this life of the node.
-    pub(crate) fn is_troubled(&self) -> bool {
-        self.trouble.was_small || self.struck(&ERRORS) > self.trouble.errors_before
+    /// Whether a disk fault has occurred since the process started.
+    pub(crate) fn had_disk_fault(&self) -> bool {
+        self.faults.was_low_on_space || self.count_faults(&ERRORS) > self.faults.errors_before
     }
 
-    /// Whether a sync has failed, or the power was cut, since the last calm start.
+    /// Whether a sync has failed or the power was cut since the last fault-free start.
     pub(crate) fn may_lose_cache(&self) -> bool {
-        self.trouble.power_cut || self.struck(&SYNC_ERRORS) > self.trouble.sync_errors_before
+        self.faults.power_cut || self.count_faults(&SYNC_ERRORS) > self.faults.sync_errors_before
     }
 
-    /// Whether a sync has ever failed: what it covered may be gone, and look like damage.
-    pub(crate) fn has_lost_anything(&self) -> bool {
-        self.struck(&SYNC_ERRORS) > 0
+    /// Whether a sync has ever failed. The data that it covered may be lost, which looks like corruption.
+    pub(crate) fn had_sync_failure(&self) -> bool {
+        self.count_faults(&SYNC_ERRORS) > 0
     }
 
-    /// A life begins.
-    pub(crate) fn begin_life(&mut self) {
-        self.trouble.errors_before = self.struck(&ERRORS);
-        self.trouble.was_small = self.trouble.is_small;
+    /// Resets the per-process fault tracking.
+    pub(crate) fn on_process_start(&mut self) {
+        self.faults.errors_before = self.count_faults(&ERRORS);
+        self.faults.was_low_on_space = self.faults.is_low_on_space;
     }
 
-    /// It has begun without any disturbance, and everything was found as it should be.
-    pub(crate) fn begun_calmly(&mut self) {
-        self.trouble.power_cut = false;
-        self.trouble.disk = false;
-        self.trouble.sync_errors_before = self.struck(&SYNC_ERRORS);
+    /// Resets the fault history after a fault-free start that passed all checks.
+    pub(crate) fn on_clean_start(&mut self) {
+        self.faults.power_cut = false;
+        self.faults.disk = false;
+        self.faults.sync_errors_before = self.count_faults(&SYNC_ERRORS);
     }
 
-    /// Whether the planned stop has come.
+    /// Whether the planned stop has been reached.
     pub(crate) fn is_stopped(&self) -> bool {
-        self.planned.is_some_and(|planned| self.disk.operations() >= planned.at)
+        self.planned_stop
+            .is_some_and(|planned| self.disk.operations() >= planned.at)
     }
 
-    /// The machine will stop in the middle of one of the next operations.
+    /// Schedules a kill or power cut during one of the next `within` disk operations.
     pub(crate) fn plan_stop(&mut self, within: u64) {
-        if self.planned.is_some() {
+        if self.planned_stop.is_some() {
             return;
         }
         let kind = if self.random.percent(60) {
@@ -109,20 +108,20 @@ impl World {
             StopKind::Kill
         };
         let at = self.disk.operations() + 1 + self.random.below(within);
-        self.say(format!("plans a {kind:?} at operation {at}"));
+        self.trace(format!("plans a {kind:?} at operation {at}"));
         self.disk.halt_at(at);
-        self.planned = Some(PlannedStop { at, kind });
+        self.planned_stop = Some(PlannedStop { at, kind });
     }
 
-    /// Ends the life of the node at once.
-    pub(crate) fn stop_at_once(&mut self, mut kind: StopKind) {
-        let name_errors = self.struck(&NAME_ERRORS);
-        if name_errors > self.trouble.name_errors_before {
-            self.trouble.name_errors_before = name_errors;
+    /// Kills the node or cuts its power immediately.
+    pub(crate) fn crash(&mut self, mut kind: StopKind) {
+        let dir_errors = self.count_faults(&DIR_SYNC_ERRORS);
+        if dir_errors > self.faults.dir_errors_before {
+            self.faults.dir_errors_before = dir_errors;
             kind = StopKind::PowerCut;
         }
-        self.say(format!("{kind:?}"));
-        self.trouble.disk |= self.is_troubled();
+        self.trace(format!("{kind:?}"));
+        self.faults.disk |= self.had_disk_fault();
         let mid_operation = self.is_stopped();
         let ring = self.node().and_then(|node| node.log_dirs()[0].ring_usage());
         if kind == StopKind::PowerCut && ring.is_some_and(|(used, _)| used > storage::ring::BLOCK as u64) {
@@ -145,23 +144,23 @@ impl World {
                     names: keep(&mut self.random),
                 };
                 self.disk.crash(options);
-                self.trouble.power_cut = true;
+                self.faults.power_cut = true;
             }
         }
-        self.planned = None;
+        self.planned_stop = None;
         self.running = None;
-        self.hang_up();
+        self.disconnect_clients();
     }
 
-    /// Stops where the plan says so, if it has come to that.
+    /// Crashes the node if the planned stop has been reached.
     pub(crate) fn stop_if_planned(&mut self) {
-        if let Some(planned) = self.planned.filter(|_| self.is_stopped()) {
-            self.stop_at_once(planned.kind);
+        if let Some(planned) = self.planned_stop.filter(|_| self.is_stopped()) {
+            self.crash(planned.kind);
         }
     }
 
-    /// Makes the disk fail some time.
-    pub(crate) fn injure_disk(&mut self) {
+    /// Makes a few upcoming disk operations fail.
+    pub(crate) fn inject_disk_fault(&mut self) {
         let faults = [
             Fault::ReadError,
             Fault::NoDescriptor,
@@ -180,24 +179,24 @@ impl World {
             Some(index) if self.random.percent(60) => partitions[index].reader().files().dir.clone(),
             _ => Path::new(DATA).to_path_buf(),
         };
-        self.say(format!(
+        self.trace(format!(
             "the disk will fail: {fault:?} {times} times under {}",
             under.display()
         ));
         self.disk.fail_next(fault, &under, times);
     }
 
-    /// The disk fills up, or has room again.
+    /// Makes the disk nearly full, or removes its capacity limit.
     pub(crate) fn change_capacity(&mut self) {
         let free = match self.random.percent(50) {
             true => None,
             false => Some(self.random.between(0, 6_000)),
         };
-        self.say(format!("room on the disk: {free:?}"));
+        self.trace(format!("room on the disk: {free:?}"));
         self.disk.set_capacity(None);
-        self.trouble.is_small = free.is_some();
+        self.faults.is_low_on_space = free.is_some();
         if let Some(free) = free {
-            self.trouble.was_small = true;
+            self.faults.was_low_on_space = true;
             self.report.fault("disk: small capacity");
             let used = self.used_bytes();
             self.disk.set_capacity(Some(used + free));
@@ -212,20 +211,20 @@ impl World {
         all - free
     }
 
-    /// Bytes that are free on the disk.
     pub(crate) fn free_bytes(&self) -> u64 {
         use storage::disk::Disk;
         self.disk.free_bytes(Path::new(DATA)).unwrap_or(u64::MAX)
     }
 
-    /// The disk works again, and has room.
+    /// Clears all disk faults and the capacity limit.
     pub(crate) fn heal_disk(&mut self) {
         self.disk.clear_faults();
         self.disk.set_capacity(None);
-        self.trouble.is_small = false;
+        self.faults.is_low_on_space = false;
     }
 
-    /// Flips a bit in a segment of a durable partition, below what the journal durably says is synced.
+    /// Flips a bit in a segment of a partition without `write.caching`, below the synced position that is durable in
+    /// the journal.
     pub(crate) fn flip_bit(&mut self) -> Result<(), Broken> {
         let Some(node) = self.node() else { return Ok(()) };
         let is_flipped = self.partitions.values().any(|model| model.flipped.is_some());
@@ -276,7 +275,7 @@ impl World {
         if self.disk.flip_bit(&path, header + position, bit).is_err() {
             return Ok(());
         }
-        self.say(format!(
+        self.trace(format!(
             "flips bit {bit} of byte {position} of {}, in the batch at {hit}",
             path.display()
         ));

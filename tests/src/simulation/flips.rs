@@ -1,9 +1,8 @@
-//! Bits that flip on the device in other files than clients' segments, while the power is off.
+//! Flips bits, while the power is off, in files other than the segments of user topics.
 //!
-//! What must hold depends on the file. One that is derived from others never costs data and never makes an answer wrong:
-//! all checks go on as if nothing had happened. One that is not is refused, or served rightly: the node does not start, or
-//! the partition is quarantined, or the groups have no coordinator. Nothing is deleted or cut: once the bit is right again
-//! everything is there.
+//! A corrupt derived file must cause no data loss and no wrong response, so all checks continue unchanged. Corruption
+//! in any other file must be harmless or detected: the node does not start, the partition is quarantined, or the groups
+//! have no coordinator. Nothing may be deleted or truncated, so all data is back after the bit is restored.
 
 use std::path::{Path, PathBuf};
 
@@ -16,44 +15,45 @@ use super::faults::StopKind;
 use super::report::Broken;
 use super::world::{DATA, World};
 
-/// A coordinator's shortcut past its log.
+/// The checkpoint that saves a group coordinator from replaying its whole log.
 const GROUP_CHECKPOINT: &str = "group-checkpoint";
 const JOURNAL_DIR: &str = "journal";
-/// Of a journal file: its header; and of each write in it the head, in which the length does not count so many bytes.
+/// The size of a journal file's header. `JOURNAL_UNCOUNTED` is the part of each write's header that its length field
+/// excludes.
 const JOURNAL_HEADER: usize = 24;
 const JOURNAL_UNCOUNTED: usize = 8;
-/// Where a write's head says how far the file was synced before.
+/// Offset, in a journal write's header, of the file's previously synced length.
 const JOURNAL_SYNCED_END: usize = 16;
 
-/// Whose bit is flipped.
+/// The kind of file to corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Index, time index, snapshot of producers, leader epochs, checkpoint of groups.
+pub(crate) enum FileKind {
+    /// Offset index, time index, producer snapshot, leader epoch checkpoint or group checkpoint.
     Derived,
-    /// Says whose a directory is.
+    /// `partition.metadata`, which has the directory's topic id.
     PartitionMetadata,
     Offsets,
     MetadataLog,
     Journal,
 }
 
-impl Kind {
+impl FileKind {
     fn name(self) -> &'static str {
         match self {
-            Kind::Derived => "flipped bits in derived files",
-            Kind::PartitionMetadata => "flipped bits in partition.metadata",
-            Kind::Offsets => "flipped bits in __consumer_offsets",
-            Kind::MetadataLog => "flipped bits in the metadata log",
-            Kind::Journal => "flipped bits in the journal",
+            FileKind::Derived => "flipped bits in derived files",
+            FileKind::PartitionMetadata => "flipped bits in partition.metadata",
+            FileKind::Offsets => "flipped bits in __consumer_offsets",
+            FileKind::MetadataLog => "flipped bits in the metadata log",
+            FileKind::Journal => "flipped bits in the journal",
         }
     }
 }
 
-/// A bit that is wrong.
+/// An injected bit flip.
 #[derive(Debug, Clone)]
 pub(crate) struct Flip {
-    pub(crate) kind: Kind,
-    /// The partition whose file it is.
+    pub(crate) kind: FileKind,
+    /// The partition that owns the file.
     group: Option<GroupId>,
     path: PathBuf,
     position: usize,
@@ -61,72 +61,73 @@ pub(crate) struct Flip {
     flipped: u8,
 }
 
-/// A file to choose from, and how many of its bytes.
+/// A file that may be corrupted within its first `limit` bytes.
 struct Candidate {
-    kind: Kind,
+    kind: FileKind,
     group: Option<GroupId>,
     path: PathBuf,
     limit: usize,
 }
 
 impl World {
-    /// Cuts the power, flips a bit somewhere, and starts.
-    pub(crate) fn flip_elsewhere(&mut self) -> Result<(), Broken> {
+    /// Cuts the power, flips a bit in a random internal file, and restarts the node.
+    pub(crate) fn corrupt_internal_file(&mut self) -> Result<(), Broken> {
         let kinds = [
-            Kind::Derived,
-            Kind::Derived,
-            Kind::PartitionMetadata,
-            Kind::Offsets,
-            Kind::MetadataLog,
-            Kind::Journal,
+            FileKind::Derived,
+            FileKind::Derived,
+            FileKind::PartitionMetadata,
+            FileKind::Offsets,
+            FileKind::MetadataLog,
+            FileKind::Journal,
         ];
         let kind = kinds[self.random.below(kinds.len() as u64) as usize];
         let is_flipped = self.partitions.values().any(|model| model.flipped.is_some());
-        // The place of the bit is chosen by what the device has, which an encrypted one does not show.
-        if is_flipped || self.keys.is_some() || self.planned.is_some() || self.is_troubled() || self.trouble.disk {
+        // Skip encrypted runs: choosing the position requires the file's plaintext.
+        if is_flipped || self.keys.is_some() || self.planned_stop.is_some() || self.had_disk_fault() || self.faults.disk
+        {
             return Ok(());
         }
-        self.mark_everything()?;
+        self.sync_everything()?;
         let candidates = self.candidates(kind);
         let Some(index) = self.random.index(candidates.len()) else {
             return Ok(());
         };
         self.heal_disk();
-        self.stop_at_once(StopKind::PowerCut);
+        self.crash(StopKind::PowerCut);
         if !self.flip_in(&candidates[index]) {
             return Ok(());
         }
         self.report.fault(kind.name());
         self.start()?;
-        self.live_with_the_flip()?;
-        if kind == Kind::Derived {
+        self.run_with_flip()?;
+        if kind == FileKind::Derived {
             self.flip = None;
             return Ok(());
         }
         if self.running.is_some() {
-            self.stop_at_once(StopKind::Kill);
+            self.crash(StopKind::Kill);
         }
         self.undo_flip();
         self.start()?;
         self.fetch_all_offsets()?;
-        self.hear()
+        self.poll_responses()
     }
 
-    /// What is written is synced, and the journal says so: nothing of it may be cut.
-    fn mark_everything(&mut self) -> Result<(), Broken> {
+    /// Syncs all written data and records that in the journal, so recovery must not truncate any of it.
+    fn sync_everything(&mut self) -> Result<(), Broken> {
         self.finish_passes();
         self.flush();
         self.clock.advance(1_000);
-        self.housekeep()?;
+        self.run_maintenance()?;
         self.flush();
         if let Some(running) = &self.running {
-            // A failure shows in what is marked.
+            // A failure shows up as an outdated synced mark.
             let _ = running.node.journal().sync();
         }
-        self.hear()
+        self.poll_responses()
     }
 
-    fn candidates(&self, kind: Kind) -> Vec<Candidate> {
+    fn candidates(&self, kind: FileKind) -> Vec<Candidate> {
         let Some(node) = self.node() else { return Vec::new() };
         let topics = node.topics().load_full();
         let mut found = Vec::new();
@@ -152,7 +153,7 @@ impl World {
                 });
             };
             match kind {
-                Kind::Derived => {
+                FileKind::Derived => {
                     let names = self.disk.look_at_names(&files.dir).unwrap_or_default();
                     let reader = partition.reader();
                     let is_whole = reader.start_offset() == 0 && reader.first_uncleaned() == 0;
@@ -160,13 +161,13 @@ impl World {
                         add(files.dir.join(name), usize::MAX);
                     }
                 }
-                Kind::PartitionMetadata if !is_metadata => add(files.dir.join(PARTITION_METADATA), usize::MAX),
-                Kind::Offsets if is_offsets => add_segments(partition, mark, &mut add),
-                Kind::MetadataLog if is_metadata => add_segments(partition, mark, &mut add),
+                FileKind::PartitionMetadata if !is_metadata => add(files.dir.join(PARTITION_METADATA), usize::MAX),
+                FileKind::Offsets if is_offsets => add_segments(partition, mark, &mut add),
+                FileKind::MetadataLog if is_metadata => add_segments(partition, mark, &mut add),
                 _ => {}
             }
         }
-        if kind == Kind::Journal {
+        if kind == FileKind::Journal {
             let dir = Path::new(DATA).join(JOURNAL_DIR);
             let names = self.disk.look_at_names(&dir).unwrap_or_default();
             found.extend(names.last().map(|name| Candidate {
@@ -179,7 +180,7 @@ impl World {
         found
     }
 
-    /// Flips a bit of the file as the power cut has left it; whether it has one.
+    /// Flips a bit in what is left of the file after the power cut. Returns whether it did.
     fn flip_in(&mut self, candidate: &Candidate) -> bool {
         let Candidate {
             kind,
@@ -191,8 +192,8 @@ impl World {
             return false;
         };
         let mut limit = content.len().min(*limit);
-        if *kind == Kind::Journal {
-            limit = limit.min(synced_of_journal(&content));
+        if *kind == FileKind::Journal {
+            limit = limit.min(journal_synced_len(&content));
         }
         let position = self.random.below(limit as u64) as usize;
         let bit = self.random.below(8) as u8;
@@ -203,7 +204,7 @@ impl World {
             return false;
         }
         self.disk.drop_cache();
-        self.say(format!("flips bit {bit} of byte {position} of {}", path.display()));
+        self.trace(format!("flips bit {bit} of byte {position} of {}", path.display()));
         self.flip = Some(Flip {
             kind: *kind,
             group: *group,
@@ -213,7 +214,7 @@ impl World {
             flipped: byte ^ (1 << bit),
         });
         if let Some(model) = group
-            .filter(|_| *kind == Kind::PartitionMetadata)
+            .filter(|_| *kind == FileKind::PartitionMetadata)
             .and_then(|id| self.partitions.get_mut(&id))
         {
             model.flipped = Some(0);
@@ -221,13 +222,13 @@ impl World {
         true
     }
 
-    /// Puts the bit right, unless its file was written anew.
+    /// Restores the flipped bit, unless the file has been rewritten.
     pub(crate) fn undo_flip(&mut self) {
         let Some(flip) = self.flip.take() else { return };
         let content = self.disk.look_at_device(&flip.path).unwrap_or_default();
         if content.get(flip.position) == Some(&flip.flipped) {
             let undone = self.disk.flip_bit(&flip.path, flip.position as u64, flip.bit);
-            self.say(format!("the bit is right again: {undone:?}"));
+            self.trace(format!("the bit is right again: {undone:?}"));
         }
         self.disk.drop_cache();
         if let Some(model) = flip.group.and_then(|id| self.partitions.get_mut(&id)) {
@@ -235,23 +236,23 @@ impl World {
         }
     }
 
-    /// Whether a partition may be out of service for the bit that is wrong.
-    pub(crate) fn may_be_refused(&self, id: GroupId) -> bool {
-        let quarantines = |flip: &&Flip| matches!(flip.kind, Kind::PartitionMetadata | Kind::Offsets);
+    /// Whether the flipped bit justifies taking this partition offline.
+    pub(crate) fn may_be_quarantined(&self, id: GroupId) -> bool {
+        let quarantines = |flip: &&Flip| matches!(flip.kind, FileKind::PartitionMetadata | FileKind::Offsets);
         self.flip
             .as_ref()
             .filter(quarantines)
             .is_some_and(|flip| flip.group == Some(id))
     }
 
-    /// Whether the node may refuse to start for the bit that is wrong.
+    /// Whether the flipped bit justifies a failed start.
     pub(crate) fn may_not_start(&self) -> bool {
-        let refuses = |flip: &Flip| matches!(flip.kind, Kind::MetadataLog | Kind::Journal);
+        let refuses = |flip: &Flip| matches!(flip.kind, FileKind::MetadataLog | FileKind::Journal);
         self.flip.as_ref().is_some_and(refuses)
     }
 
-    /// Some of what clients do.
-    fn live_with_the_flip(&mut self) -> Result<(), Broken> {
+    /// Runs a short client workload while the bit is flipped.
+    fn run_with_flip(&mut self) -> Result<(), Broken> {
         self.fetch_all_offsets()?;
         for _ in 0..4 {
             if self.running.is_none() || self.is_stopped() {
@@ -261,15 +262,15 @@ impl World {
             self.produce()?;
             self.commit_offset()?;
             self.flush();
-            self.hear()?;
+            self.poll_responses()?;
         }
         self.stop_if_planned();
         Ok(())
     }
 }
 
-/// Whether all that a file says can be had from the log. What a snapshot has of producers whose batches have expired is
-/// nowhere else, as in Kafka.
+/// Whether the file can be rebuilt from the log. As in Kafka, a producer snapshot is the only record of producers whose
+/// batches have expired.
 fn is_derived(name: &str, is_whole: bool) -> bool {
     match parse_name(name) {
         Some((_, INDEX | TIME_INDEX)) => true,
@@ -279,7 +280,7 @@ fn is_derived(name: &str, is_whole: bool) -> bool {
     }
 }
 
-/// The bytes of the segments below the mark.
+/// Adds the synced part of each segment as a candidate.
 fn add_segments(partition: &node::Partition, mark: storage::journal::SyncedMark, add: &mut impl FnMut(PathBuf, usize)) {
     let reader = partition.reader();
     for segment in reader.segments().iter() {
@@ -293,8 +294,8 @@ fn add_segments(partition: &node::Partition, mark: storage::journal::SyncedMark,
     }
 }
 
-/// How much of a journal file some write in it says is synced.
-fn synced_of_journal(content: &[u8]) -> usize {
+/// The highest synced length recorded by any write in a journal file.
+fn journal_synced_len(content: &[u8]) -> usize {
     let number = |at: usize, len: usize| -> Option<usize> {
         let bytes = content.get(at..at + len)?;
         Some(bytes.iter().fold(0, |number, &byte| number << 8 | usize::from(byte)))

@@ -1,13 +1,13 @@
 //! One node under simulated time and disk, with scripted clients, killed and restarted at any step.
 //!
-//! A run is a sequence of steps that a seeded [`schedule`] picks: a client's request, a part of a flush, housekeeping, time,
-//! a fault, a kill, a power cut, an orderly stop. The node is the broker's own, the code that the server drives; the disk is
-//! [`storage::disk::SimulatedDisk`]. The clients remember what they sent and what they were told; from that the
-//! [`invariants`] follow, which are checked at every answer, at every read, and after every start.
+//! A seeded [`schedule`] picks each step of a run: a client request, part of a flush, maintenance, a clock advance, a
+//! fault, a kill, a power cut or a graceful stop. The node is the real broker code on a
+//! [`storage::disk::SimulatedDisk`]. Clients record their requests and responses, and the [`invariants`] are checked
+//! against that history on every response, read and restart.
 //!
-//! What a client knows of a batch is one of three: it was acknowledged, it was refused for certain, or neither (no answer, or
-//! one that leaves it open). Topics whose name begins with `w` have `write.caching` on: for those a power cut, or a failed
-//! sync, may take what was acknowledged, from the end backwards; a plain kill may not.
+//! For a client, a batch is acknowledged, definitely rejected, or indeterminate (no response, or an ambiguous error).
+//! Topics whose names start with `w` use `write.caching`: a power cut or a failed sync may lose a suffix of their
+//! acknowledged batches, but a kill must not.
 
 mod clients;
 mod clock;
@@ -26,21 +26,21 @@ mod trace;
 mod world;
 
 pub(crate) use clock::SimulatedClock;
-pub(crate) use faults::{ERRORS, NAME_ERRORS};
+pub(crate) use faults::{DIR_SYNC_ERRORS, ERRORS};
 pub(crate) use random::Random;
 pub(crate) use report::Broken;
 pub use report::{Report, Violation};
 pub(crate) use settings::{SimulatedSettings, metadata_settings, ring_settings};
 pub(crate) use trace::Trace;
 
-/// What a run is.
+/// The configuration of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// Steps before faults end and everything has to come right.
+    /// The number of steps in the fault phase, after which the node must recover.
     pub steps: u64,
     /// Whether every event is printed to standard error.
     pub is_verbose: bool,
-    /// Whether the data directory is encrypted; its key changes at some starts.
+    /// Whether the data directory is encrypted. Some restarts rotate the key.
     pub is_encrypted: bool,
     /// Whether small flushes go into a write-ahead ring.
     pub has_ring: bool,
@@ -58,7 +58,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Those of a seed with a write-ahead ring; every fifth is encrypted.
+    /// Options for a run with a write-ahead ring. Every fifth seed is also encrypted.
     pub fn with_ring(seed: u64, is_verbose: bool) -> Self {
         Options {
             is_verbose,
@@ -72,7 +72,7 @@ impl Options {
 /// Runs one seed.
 pub fn run(seed: u64, options: Options) -> Result<Report, Violation> {
     let mut world = world::World::new(seed, options);
-    match world.live(options.steps) {
+    match world.run(options.steps) {
         Ok(()) => Ok(world.into_report()),
         Err(broken) => Err(Violation {
             replay: match options.is_encrypted {

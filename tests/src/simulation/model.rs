@@ -1,59 +1,57 @@
-//! What the clients know of one partition.
+//! The expected state of a partition, built from the clients' history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::journal::GroupId;
 use storage::record_batch::{BatchHeader, Record};
 
-/// A batch that was sent.
 #[derive(Debug, Clone)]
-pub(crate) struct Sent {
+pub(crate) struct SentBatch {
     pub(crate) partition: GroupId,
-    /// Some attempt was accepted, or its fate is unknown.
-    pub(crate) may_be_there: bool,
+    /// Whether any attempt succeeded or had an unknown outcome.
+    pub(crate) may_be_in_log: bool,
 }
 
 /// A batch as it was read below the high watermark.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub(crate) struct ObservedBatch {
     pub(crate) token: u64,
     pub(crate) next_offset: i64,
     /// The leader epoch.
     pub(crate) epoch: i32,
-    /// Of all its bytes, the stamp included.
+    /// Hash of the whole batch, including the offset and epoch set by the broker.
     pub(crate) hash: u64,
     pub(crate) size: u64,
-    /// Timestamps of its records.
     pub(crate) timestamps: Vec<i64>,
 }
 
-/// A batch that was appended in the present life of the node.
+/// A batch appended since the node last started.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Written {
     pub(crate) base_offset: i64,
     pub(crate) token: u64,
 }
 
-/// What is known of one partition.
+/// The expected state of an uncompacted partition.
 #[derive(Debug)]
 pub(crate) struct PartitionModel {
-    /// Caching: a power cut may take what was acknowledged.
-    pub(crate) is_weak: bool,
-    /// What was seen below the high watermark, by base offset.
-    pub(crate) log: BTreeMap<i64, Placed>,
-    /// Where each batch was seen.
-    pub(crate) places: BTreeMap<u64, i64>,
-    /// Acknowledged with acks=all: token by base offset.
-    pub(crate) confirmed: BTreeMap<i64, u64>,
+    /// With `write.caching`, a power cut may lose acknowledged batches.
+    pub(crate) is_cached: bool,
+    /// The batches observed below the high watermark, by base offset.
+    pub(crate) log: BTreeMap<i64, ObservedBatch>,
+    /// The base offset of each observed batch, by token.
+    pub(crate) offsets: BTreeMap<u64, i64>,
+    /// The tokens of batches acknowledged with `acks=all`, by base offset.
+    pub(crate) acked: BTreeMap<i64, u64>,
     pub(crate) written: Vec<Written>,
-    /// The next sequence of each producer in the log as seen.
+    /// Each producer's next sequence number, according to the observed log.
     pub(crate) sequences: BTreeMap<i64, i32>,
     /// The highest log start offset seen.
     pub(crate) start: i64,
-    /// The highest offset up to which records were asked to be deleted.
-    pub(crate) asked_start: i64,
-    /// The highest log start offset that was answered.
-    pub(crate) answered_start: i64,
+    /// The highest offset in any DeleteRecords request.
+    pub(crate) requested_start: i64,
+    /// The highest log start offset in any DeleteRecords response.
+    pub(crate) acked_start: i64,
     /// Every `retention.ms` and `retention.bytes` that was in force.
     pub(crate) retentions: Vec<(i64, i64)>,
     /// A bit was flipped on the device in the batch with this base offset.
@@ -63,40 +61,40 @@ pub(crate) struct PartitionModel {
 impl PartitionModel {
     pub(crate) fn new(topic: &str) -> Self {
         PartitionModel {
-            is_weak: topic.starts_with('w'),
+            is_cached: topic.starts_with('w'),
             log: BTreeMap::new(),
-            places: BTreeMap::new(),
-            confirmed: BTreeMap::new(),
+            offsets: BTreeMap::new(),
+            acked: BTreeMap::new(),
             written: Vec::new(),
             sequences: BTreeMap::new(),
             start: 0,
-            asked_start: 0,
-            answered_start: 0,
+            requested_start: 0,
+            acked_start: 0,
             retentions: Vec::new(),
             flipped: None,
         }
     }
 
-    /// The end of what was seen.
+    /// The end offset of the observed log.
     pub(crate) fn end(&self) -> i64 {
-        self.log.last_key_value().map_or(0, |(_, placed)| placed.next_offset)
+        self.log.last_key_value().map_or(0, |(_, batch)| batch.next_offset)
     }
 
-    /// Forgets what lies at and above `end`: a caching partition lost it.
-    pub(crate) fn forget_from(&mut self, end: i64) {
-        for (_, placed) in self.log.split_off(&end) {
-            self.places.remove(&placed.token);
+    /// Drops the batches at and above `end`, after a `write.caching` partition has lost them.
+    pub(crate) fn truncate(&mut self, end: i64) {
+        for (_, batch) in self.log.split_off(&end) {
+            self.offsets.remove(&batch.token);
         }
-        self.confirmed.split_off(&end);
+        self.acked.split_off(&end);
     }
 
-    /// Whether retention might remove everything below `start` at `now_ms`, by any of the settings that were in force.
-    /// `left` are the bytes of what is still there; `None` if that is not what it was then.
-    pub(crate) fn may_be_removed_below(&self, start: i64, now_ms: i64, left: Option<u64>) -> Result<(), String> {
+    /// Checks that some past or present retention setting allows deleting everything below `start` at `now_ms`.
+    /// `log_bytes` is the remaining size, or `None` if it has changed since retention ran.
+    pub(crate) fn may_be_removed_below(&self, start: i64, now_ms: i64, log_bytes: Option<u64>) -> Result<(), String> {
         let justified = |(retention_ms, retention_bytes): (i64, i64)| -> Result<(), String> {
-            let mut bytes_after = left.map_or(i64::MAX, |left| left as i64);
-            for (base, placed) in self.log.range(self.start..start).rev() {
-                let newest = placed.timestamps.iter().max().copied().unwrap_or(i64::MAX);
+            let mut bytes_after = log_bytes.map_or(i64::MAX, |log_bytes| log_bytes as i64);
+            for (base, batch) in self.log.range(self.start..start).rev() {
+                let newest = batch.timestamps.iter().max().copied().unwrap_or(i64::MAX);
                 let is_expired = retention_ms >= 0 && now_ms.saturating_sub(newest) > retention_ms;
                 let is_too_much = retention_bytes >= 0 && bytes_after >= retention_bytes;
                 if !is_expired && !is_too_much {
@@ -106,7 +104,7 @@ impl PartitionModel {
                         now_ms - newest
                     ));
                 }
-                bytes_after = bytes_after.saturating_add(placed.size as i64);
+                bytes_after = bytes_after.saturating_add(batch.size as i64);
             }
             Ok(())
         };
@@ -121,36 +119,37 @@ impl PartitionModel {
     }
 }
 
-/// What is known of a compacted partition.
+/// The expected state of a compacted partition.
 #[derive(Debug, Default)]
 pub(crate) struct Compacted {
     /// Every record that was seen below the high watermark, by offset.
     pub(crate) known: BTreeMap<i64, Record>,
-    /// All below was seen.
+    /// All records below this offset have been observed.
     pub(crate) seen_end: i64,
-    /// When a tombstone may go at the earliest: since a round has met it.
+    /// The earliest time at which each tombstone may be removed, by offset. Set by the first compaction round that can
+    /// reach it.
     pub(crate) horizons: BTreeMap<i64, i64>,
-    /// What was written, and perhaps not seen yet: the records of batches by base offset, the last try last.
+    /// Batches written but not yet observed, by base offset, with one entry per attempt.
     written: BTreeMap<i64, Vec<Vec<Record>>>,
     /// Producers in use, and their next sequences.
     producers: BTreeMap<usize, (i64, i32)>,
-    /// The last offset of the last batch that was seen of each producer.
+    /// The last offset of each producer's last observed batch.
     last_seen: BTreeMap<i64, i64>,
-    /// Producers that have written more than was seen.
+    /// Producers with batches that have not been observed yet.
     ahead: BTreeSet<i64>,
 }
 
 impl Compacted {
-    /// The producer in one of the places, and its next sequence.
-    pub(crate) fn producer(&mut self, place: usize, next_id: &mut u64) -> (i64, i32) {
-        *self.producers.entry(place).or_insert_with(|| {
+    /// The id and next sequence number of the producer in `slot`, which is created if needed.
+    pub(crate) fn producer(&mut self, slot: usize, next_id: &mut u64) -> (i64, i32) {
+        *self.producers.entry(slot).or_insert_with(|| {
             *next_id += 1;
             (1_000_000 + *next_id as i64, 0)
         })
     }
 
-    /// A batch was written at `base`, or perhaps not.
-    pub(crate) fn wrote(&mut self, base: i64, records: &[Record], producer: Option<i64>, is_certain: bool) {
+    /// Records a write at offset `base`. Its outcome is unknown unless `is_certain`.
+    pub(crate) fn record_write(&mut self, base: i64, records: &[Record], producer: Option<i64>, is_certain: bool) {
         let at = |record: &Record| Record {
             offset: base + record.offset,
             ..record.clone()
@@ -170,8 +169,8 @@ impl Compacted {
         }
     }
 
-    /// A batch stands in the log below the high watermark, behind all that was seen before.
-    pub(crate) fn see(&mut self, header: &BatchHeader, records: &[Record]) -> Result<(), String> {
+    /// Records the next committed batch, and checks that it matches a write.
+    pub(crate) fn observe(&mut self, header: &BatchHeader, records: &[Record]) -> Result<(), String> {
         let written = self.written.remove(&header.base_offset).unwrap_or_default();
         if !written.iter().any(|written| written == records) {
             return Err(format!("{records:?} was not written there, but {written:?}"));
@@ -189,21 +188,21 @@ impl Compacted {
         Ok(())
     }
 
-    /// A round begins that may meet what was seen.
-    pub(crate) fn meet_tombstones(&mut self, horizon_ms: i64) {
+    /// Called when a compaction round starts: sets the delete horizon of observed tombstones that have none.
+    pub(crate) fn set_delete_horizons(&mut self, horizon_ms: i64) {
         for (offset, _) in self.known.iter().filter(|(_, record)| record.value.is_none()) {
             self.horizons.entry(*offset).or_insert(horizon_ms);
         }
     }
 
-    /// The log ends at `end` after a start: what was written behind it is not there. Producers that may have lost something
-    /// are not used any more.
+    /// After a restart, drops the writes beyond the log end offset `end`. Also retires the producers, which may have
+    /// lost batches.
     pub(crate) fn restarted(&mut self, end: i64) {
         self.written.split_off(&end);
         self.producers.clear();
     }
 
-    /// The last offset of the last batch of each producer, as far as all of it was seen.
+    /// The last offset of each producer whose batches have all been observed.
     pub(crate) fn last_batches(&self) -> impl Iterator<Item = (i64, i64)> {
         let seen = self.last_seen.iter().map(|(id, last)| (*id, *last));
         seen.filter(|(id, _)| !self.ahead.contains(id))

@@ -1,4 +1,4 @@
-//! The schedule's source of chance: the same numbers from the same seed, on every machine and version.
+//! A seeded random number generator with the same output on every platform and version.
 
 /// SplitMix64 (Steele, Lea and Flood 2014).
 #[derive(Debug, Clone)]
@@ -17,7 +17,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number in `0..bound`; 0 where that is empty.
+    /// A number in `0..bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.next() % bound }
     }
@@ -27,22 +27,21 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
-    /// True in so many of a hundred cases.
+    /// Returns true with a probability of `chance` percent.
     pub(crate) fn percent(&mut self, chance: u64) -> bool {
         self.below(100) < chance
     }
 
-    /// An index into something of this length; `None` where it is empty.
+    /// A random index below `len`, or `None` if `len` is 0.
     pub(crate) fn index(&mut self, len: usize) -> Option<usize> {
         (len > 0).then(|| self.below(len as u64) as usize)
     }
 
-    /// One of several.
     pub(crate) fn pick<'a, T>(&mut self, choices: &'a [T]) -> Option<&'a T> {
         self.index(choices.len()).map(|index| &choices[index])
     }
 
-    /// One of several, by weight: its index.
+    /// A random index, with probability proportional to its weight.
     pub(crate) fn weighted(&mut self, weights: &[u64]) -> usize {
         let mut rest = self.below(weights.iter().sum());
         weights

@@ -1,9 +1,9 @@
-//! What a run did and checked, and how it failed.
+//! Run statistics and invariant violations.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What was seen to be wrong, not yet with its place.
+/// An invariant violation, before the seed and step are attached.
 #[derive(Debug, Clone)]
 pub(crate) struct Broken {
     pub(crate) invariant: &'static str,
@@ -30,32 +30,29 @@ pub(crate) fn broken<T>(invariant: &'static str, detail: impl Into<String>) -> R
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("seed {seed}, step {step}: {invariant}: {detail}\nreplay it with {replay}")]
 pub struct Violation {
-    /// What replays it: a command, or a variable for the tests.
+    /// The command or environment variable that reproduces the violation.
     pub replay: String,
-    /// The seed of the run.
     pub seed: u64,
-    /// The step in which it was seen.
+    /// The step in which the violation was detected.
     pub step: u64,
-    /// Its name.
     pub invariant: &'static str,
     /// What was expected and found.
     pub detail: String,
 }
 
-/// Counts of one run, or of several added up.
+/// Statistics of one run, or the sum of several runs.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// Runs.
     pub seeds: u64,
-    /// Steps, by what was done.
+    /// Step counts, by kind.
     pub steps: BTreeMap<&'static str, u64>,
     /// Faults, by kind.
     pub faults: BTreeMap<String, u64>,
     /// Checks, by invariant.
     pub checks: BTreeMap<&'static str, u64>,
-    /// What came of it all: answers, restarts and the like.
+    /// Counts of outcomes, such as responses and restarts.
     pub outcomes: BTreeMap<&'static str, u64>,
-    /// The hash of everything that happened.
+    /// The hash of the run's trace.
     pub trace: u64,
 }
 
@@ -76,7 +73,7 @@ impl Report {
         *self.outcomes.entry(name).or_default() += 1;
     }
 
-    /// How often this came of it.
+    /// How many times an outcome occurred.
     pub(crate) fn count(&self, outcome: &str) -> u64 {
         self.outcomes.get(outcome).copied().unwrap_or_default()
     }

@@ -1,23 +1,24 @@
-//! A disk that is full but for the reserve: producers are refused, what keeps the node running goes on.
+//! When only the disk reserve is left, produce requests are rejected, but metadata changes and offset commits still
+//! succeed.
 
 use super::report::{Broken, broken};
 use super::world::World;
 
 const RESERVE: &str = "with only the reserve left producers are refused, metadata and offsets are written";
-/// Free space is looked at that often at least.
-const LOOK_MS: u64 = 1_100;
+/// The node checks its free space at least this often.
+const SPACE_CHECK_MS: u64 = 1_100;
 
 impl World {
-    /// Fills the disk up to half of the reserve, sees who is refused, and makes room again.
-    pub(crate) fn use_up_disk(&mut self) -> Result<(), Broken> {
-        if self.reserve_bytes == 0 || self.is_troubled() || self.planned.is_some() {
+    /// Leaves only half of the reserve free, checks which writes are rejected, and frees the space again.
+    pub(crate) fn check_disk_reserve(&mut self) -> Result<(), Broken> {
+        if self.reserve_bytes == 0 || self.had_disk_fault() || self.planned_stop.is_some() {
             return Ok(());
         }
-        self.say("the disk is used up but for the reserve");
-        self.settle_at_once()?;
+        self.trace("the disk is used up but for the reserve");
+        self.complete_requests()?;
         let used = self.used_bytes();
         self.disk.set_capacity(Some(used + self.reserve_bytes / 2));
-        self.look_at_disk()?;
+        self.trigger_space_check()?;
         self.report.checked(RESERVE);
         let Some(node) = self.node() else { return Ok(()) };
         if !node.is_full() {
@@ -30,14 +31,14 @@ impl World {
             self.commit_offset()?;
         }
         self.ask_for_producer_ids()?;
-        self.settle_at_once()?;
-        // A fault that was planned before may strike here, too.
-        if !self.is_troubled() {
+        self.complete_requests()?;
+        // A fault injected earlier may fire here.
+        if !self.had_disk_fault() {
             if self.report.count("batches appended") != appended {
                 return broken(RESERVE, "a producer's batch is taken");
             }
             let now = self.report.count("offset commits refused") + self.report.count("metadata operations refused");
-            if now != refused || !self.groups.are_settled() || !self.is_metadata_settled() {
+            if now != refused || !self.groups.is_idle() || !self.is_metadata_idle() {
                 return broken(
                     RESERVE,
                     "a commit, or an operation on the metadata, is refused or waits",
@@ -45,25 +46,25 @@ impl World {
             }
         }
         self.disk.set_capacity(None);
-        self.look_at_disk()?;
+        self.trigger_space_check()?;
         if node.is_full() {
             return broken(RESERVE, "the node does not see that there is room again");
         }
         Ok(())
     }
 
-    fn settle_at_once(&mut self) -> Result<(), Broken> {
+    fn complete_requests(&mut self) -> Result<(), Broken> {
         self.finish_passes();
         for _ in 0..3 {
             self.flush();
-            self.follow();
-            self.hear()?;
+            self.run_subscribers();
+            self.poll_responses()?;
         }
         Ok(())
     }
 
-    fn look_at_disk(&mut self) -> Result<(), Broken> {
-        self.clock.advance(LOOK_MS);
-        self.housekeep()
+    fn trigger_space_check(&mut self) -> Result<(), Broken> {
+        self.clock.advance(SPACE_CHECK_MS);
+        self.run_maintenance()
     }
 }

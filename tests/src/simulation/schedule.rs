@@ -1,4 +1,4 @@
-//! Which step comes next, and how a run ends.
+//! Chooses and executes the steps of a run, followed by the recovery phase.
 
 use std::sync::atomic::Ordering;
 
@@ -10,10 +10,10 @@ use super::report::{Broken, broken};
 use super::world::World;
 
 const LIVENESS: &str = "liveness: without faults everything is answered and takes batches";
-/// Passes of the flusher in which everything must come right.
-const PASSES_TO_SETTLE: usize = 200;
+/// All pending requests must complete within this many flush passes.
+const MAX_DRAIN_PASSES: usize = 200;
 
-/// A step, and how often it is taken among all.
+/// Each step and its relative weight.
 const STEPS: [(&str, u64); 32] = [
     ("produce", 300),
     ("fetch", 60),
@@ -50,15 +50,14 @@ const STEPS: [(&str, u64); 32] = [
 ];
 
 impl World {
-    /// The whole run.
-    pub(crate) fn live(&mut self, steps: u64) -> Result<(), Broken> {
+    pub(crate) fn run(&mut self, steps: u64) -> Result<(), Broken> {
         self.start()?;
-        // Some runs are calm but for stops, so that nothing excuses a loss; some have no power cuts.
-        let is_calm = self.random.percent(40);
+        // Some runs have no disk errors or capacity limits, so these cannot excuse data loss.
+        let has_healthy_disk = self.random.percent(40);
         let weights: Vec<u64> = STEPS
             .iter()
             .map(|&(name, weight)| match name {
-                "the disk fails" | "room on the disk changes" if is_calm => 0,
+                "the disk fails" | "room on the disk changes" if has_healthy_disk => 0,
                 _ => weight,
             })
             .collect();
@@ -67,7 +66,7 @@ impl World {
             if self.running.is_none() {
                 self.start()?;
                 self.fetch_all_offsets()?;
-                self.hear()?;
+                self.poll_responses()?;
                 continue;
             }
             if self.lacks_first_topics() {
@@ -75,15 +74,15 @@ impl World {
             }
             let (name, _) = STEPS[self.random.weighted(&weights)];
             self.report.step(name);
-            self.act(name)?;
-            self.hear()?;
+            self.run_step(name)?;
+            self.poll_responses()?;
             self.check_no_panic()?;
             self.stop_if_planned();
         }
-        self.end()
+        self.run_recovery_phase()
     }
 
-    fn act(&mut self, name: &str) -> Result<(), Broken> {
+    fn run_step(&mut self, name: &str) -> Result<(), Broken> {
         match name {
             "produce" => self.produce(),
             "fetch" => self.consume(),
@@ -111,10 +110,10 @@ impl World {
                 Ok(())
             }
             "follow" => {
-                self.follow();
+                self.run_subscribers();
                 Ok(())
             }
-            "housekeep" => self.housekeep(),
+            "housekeep" => self.run_maintenance(),
             "scrub" => {
                 self.scrub();
                 Ok(())
@@ -133,12 +132,12 @@ impl World {
             "the clock is set" => {
                 match self.random.percent(70) {
                     true => self.clock.set_back(self.random.between(100, 60_000)),
-                    false => self.clock.set_right(),
+                    false => self.clock.clear_skew(),
                 }
                 Ok(())
             }
             "the disk fails" => {
-                self.injure_disk();
+                self.inject_disk_fault();
                 Ok(())
             }
             "the disk heals" => {
@@ -149,22 +148,22 @@ impl World {
                 self.change_capacity();
                 Ok(())
             }
-            "use up the disk but for the reserve" => self.use_up_disk(),
+            "use up the disk but for the reserve" => self.check_disk_reserve(),
             "plan a stop" => {
                 self.plan_stop(60);
                 Ok(())
             }
             "kill" => {
-                self.stop_at_once(StopKind::Kill);
+                self.crash(StopKind::Kill);
                 Ok(())
             }
             "cut the power" => {
-                self.stop_at_once(StopKind::PowerCut);
+                self.crash(StopKind::PowerCut);
                 Ok(())
             }
-            "stop in order" => self.stop_in_order(),
+            "stop in order" => self.stop_gracefully(),
             "flip a bit" => self.flip_bit(),
-            "flip a bit elsewhere" => self.flip_elsewhere(),
+            "flip a bit elsewhere" => self.corrupt_internal_file(),
             other => unreachable!("{other} is in the list of steps"),
         }
     }
@@ -183,7 +182,7 @@ impl World {
         }
     }
 
-    /// Syncs any of the passes that are not synced yet.
+    /// Syncs a random unsynced flush pass.
     pub(crate) fn sync_flush(&mut self) {
         let Some(running) = &mut self.running else { return };
         let open: Vec<usize> = (0..running.passes.len())
@@ -196,7 +195,7 @@ impl World {
         }
     }
 
-    /// Ends any of the passes that are synced.
+    /// Completes a random synced flush pass.
     fn end_flush(&mut self) {
         if self.is_stopped() {
             return;
@@ -212,7 +211,7 @@ impl World {
         }
     }
 
-    /// One pass as a whole, and often what follows it.
+    /// Runs a complete flush pass and, usually, the partition subscribers.
     pub(crate) fn flush(&mut self) {
         let follows = self.random.percent(60);
         if let Some(running) = &self.running {
@@ -222,12 +221,12 @@ impl World {
             }
         }
         if follows {
-            self.follow();
+            self.run_subscribers();
         }
     }
 
-    /// What follows the logs takes note of what is committed.
-    pub(crate) fn follow(&mut self) {
+    /// Lets the partition subscribers apply newly committed records.
+    pub(crate) fn run_subscribers(&mut self) {
         if let Some(running) = &self.running {
             running.node.errands().run_waiting();
         }
@@ -243,8 +242,8 @@ impl World {
         }
     }
 
-    pub(crate) fn housekeep(&mut self) -> Result<(), Broken> {
-        // What is about to expire has to be known.
+    pub(crate) fn run_maintenance(&mut self) -> Result<(), Broken> {
+        // Observe all batches before retention can delete them.
         for partition in self.user_partitions() {
             let end = self.model(&partition).end();
             if partition.out_of_service().is_none() {
@@ -259,12 +258,12 @@ impl World {
             return Ok(());
         }
         for partition in self.user_partitions() {
-            self.check_start(&partition, Some(partition.reader().size()))?;
+            self.check_log_start(&partition, Some(partition.reader().size()))?;
         }
         self.check_directories()
     }
 
-    /// Verifies a part of some log; rounds follow each other without a pause.
+    /// Runs one scrubber step, with no pause between rounds.
     fn scrub(&mut self) {
         let budget = self.random.between(1, 3_000);
         let Some(running) = &self.running else { return };
@@ -276,8 +275,8 @@ impl World {
         }
     }
 
-    fn stop_in_order(&mut self) -> Result<(), Broken> {
-        self.say("stops in order");
+    fn stop_gracefully(&mut self) -> Result<(), Broken> {
+        self.trace("stops in order");
         self.finish_passes();
         if let Some(running) = &mut self.running
             && let Some(round) = running.cleaning.take()
@@ -288,87 +287,88 @@ impl World {
             running.coordinators.stop();
             running.node.stop();
         }
-        self.hear()?;
+        self.poll_responses()?;
         if !self.is_stopped() {
             self.report.outcome("stopped in order");
         }
         let then_cut = self.random.percent(50);
         self.stop_if_planned();
         if self.running.is_some() {
-            self.stop_at_once(if then_cut { StopKind::PowerCut } else { StopKind::Kill });
+            self.crash(if then_cut { StopKind::PowerCut } else { StopKind::Kill });
         }
         Ok(())
     }
 
-    /// Faults are over: after one more start everything has to come right, and stay.
-    fn end(&mut self) -> Result<(), Broken> {
+    /// Ends the faults. The node must recover fully after one restart, and keep its state across another.
+    fn run_recovery_phase(&mut self) -> Result<(), Broken> {
         self.trace.step += 1;
         if self.running.is_some() {
-            self.stop_at_once(StopKind::Kill);
+            self.crash(StopKind::Kill);
         }
         self.heal_disk();
-        self.start_undisturbed()?;
-        self.settle()?;
+        self.start_without_faults()?;
+        self.drain_requests()?;
         for _ in 0..20 {
             self.produce()?;
             self.produce_keyed()?;
             self.commit_offset()?;
-            self.hear()?;
+            self.poll_responses()?;
         }
-        self.settle()?;
+        self.drain_requests()?;
         self.compact_all()?;
         self.check_all_compacted()?;
         self.check_clean()?;
         self.fetch_all_offsets()?;
-        self.hear()?;
-        self.clock.set_right();
-        // The clock's jump makes nothing old: it may take another retention, and a round to write that down.
+        self.poll_responses()?;
+        self.clock.clear_skew();
+        // A clock jump alone does not expire offsets. Expiry may take another retention period, plus one round to
+        // persist it.
         for _ in 0..3 {
             self.clock.advance(2 * RETENTION_MS as u64);
-            self.settle()?;
+            self.drain_requests()?;
         }
         self.check_expiring(true)?;
-        self.stop_in_order()?;
-        self.start_undisturbed()?;
-        self.settle()?;
+        self.stop_gracefully()?;
+        self.start_without_faults()?;
+        self.drain_requests()?;
         self.check_all_compacted()?;
         self.fetch_all_offsets()?;
-        self.hear()
+        self.poll_responses()
     }
 
-    fn start_undisturbed(&mut self) -> Result<(), Broken> {
+    fn start_without_faults(&mut self) -> Result<(), Broken> {
         self.start()?;
-        while self.running.is_none() || self.planned.is_some() {
+        while self.running.is_none() || self.planned_stop.is_some() {
             if self.running.is_some() {
-                self.stop_at_once(StopKind::Kill);
+                self.crash(StopKind::Kill);
             }
             self.start()?;
         }
         Ok(())
     }
 
-    /// Everything is answered, and takes batches.
-    fn settle(&mut self) -> Result<(), Broken> {
+    /// Runs until all pending requests complete, and checks that all partitions are writable.
+    fn drain_requests(&mut self) -> Result<(), Broken> {
         self.finish_passes();
-        for _ in 0..PASSES_TO_SETTLE {
+        for _ in 0..MAX_DRAIN_PASSES {
             self.flush();
-            self.follow();
-            self.housekeep()?;
-            self.hear()?;
+            self.run_subscribers();
+            self.run_maintenance()?;
+            self.poll_responses()?;
             self.clock.advance(50);
-            if self.waiting.is_empty() && self.groups.are_settled() && self.is_metadata_settled() {
+            if self.waiting.is_empty() && self.groups.is_idle() && self.is_metadata_idle() {
                 break;
             }
         }
         self.report.checked(LIVENESS);
         let (produces, now) = (self.waiting.len(), self.clock.monotonic_ms());
-        if produces > 0 || !self.groups.are_settled() || !self.is_metadata_settled() {
-            let (groups, metadata) = (self.groups.are_settled(), self.is_metadata_settled());
+        if produces > 0 || !self.groups.is_idle() || !self.is_metadata_idle() {
+            let (groups, metadata) = (self.groups.is_idle(), self.is_metadata_idle());
             return broken(
                 LIVENESS,
                 format!("at {now} {produces} produces wait, groups are settled: {groups}, the metadata: {metadata}"),
             );
         }
-        self.check_service(true)
+        self.check_availability(true)
     }
 }

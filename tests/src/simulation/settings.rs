@@ -1,5 +1,5 @@
-//! What the topics' configuration means here: Kafka's names, with sizes so small that a short run rolls, expires and
-//! indexes a lot (the broker's own table allows no segment below 1 MiB).
+//! Topic settings for simulations. They use Kafka's names but allow tiny sizes, so that a short run rolls, expires and
+//! indexes many segments. The real broker's minimum segment size is 1 MiB.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use weir_config::ConfigSchema;
 
 use super::clients::compacted::{DELETE_RETENTION_MS, is_compacted};
 
-/// Idle producers are never forgotten: a run would otherwise have to know when.
+/// Idle producers never expire, so the model need not predict when they would.
 const NEVER_MS: i64 = i64::MAX / 4;
 
 /// The settings of every partition.
@@ -84,7 +84,7 @@ impl TopicSettings for SimulatedSettings {
     }
 }
 
-/// The settings of the metadata's log.
+/// The settings of the metadata log.
 pub(crate) fn metadata_settings() -> PartitionSettings {
     let settings = metadata_partition();
     PartitionSettings {
@@ -97,7 +97,7 @@ pub(crate) fn metadata_settings() -> PartitionSettings {
     }
 }
 
-/// The smaller rings grow to this.
+/// The size up to which write-ahead rings may grow.
 pub(crate) const MAX_RING_BYTES: u64 = 2 * MIN_BYTES;
 
 /// A write-ahead ring of 8 to 23 blocks, which wraps and fills up often.
@@ -109,7 +109,6 @@ pub(crate) fn ring_settings(random: u64) -> RingSettings {
     }
 }
 
-/// What the controller decides by.
 pub(crate) fn controller_settings() -> Settings {
     let internal = InternalTopicSettings {
         num_partitions: 2,
@@ -132,7 +131,7 @@ pub(crate) fn controller_settings() -> Settings {
     }
 }
 
-/// Knows the properties that the run's topics have.
+/// A minimal config schema for the simulated topics.
 pub(crate) struct SimulatedSchema;
 
 impl ConfigRules for SimulatedSchema {

@@ -1,4 +1,4 @@
-//! Starts the node, and looks at what it came back with.
+//! Starts the node and checks its recovered state.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use super::report::{Broken, broken};
 use super::settings::{MAX_RING_BYTES, SimulatedSettings, metadata_settings, ring_settings};
 use super::world::{Running, World};
 
-/// Starts that may fail in a row for the faults injected into them; then the disk is mended.
+/// After this many consecutive failed starts, the disk faults are cleared.
 const STARTS_UNDER_FAULTS: usize = 3;
 pub(crate) const RESTART: &str = "10 a restart needs no operator";
 
 impl World {
-    /// Brings the node up, through faults and further crashes if there are any.
+    /// Starts the node, retrying after injected faults and crashes during recovery.
     pub(crate) fn start(&mut self) -> Result<(), Broken> {
         for attempt in 0.. {
             if attempt == STARTS_UNDER_FAULTS {
@@ -29,8 +29,8 @@ impl World {
             if attempt < STARTS_UNDER_FAULTS && self.random.percent(20) {
                 self.plan_stop(120);
             }
-            self.begin_life();
-            self.say("starts");
+            self.on_process_start();
+            self.trace("starts");
             let opened = self.open_disk().and_then(|disk| self.open_node(disk).run());
             if self.is_stopped() {
                 self.report.outcome("recoveries cut short");
@@ -57,29 +57,29 @@ impl World {
                         self.stop_if_planned();
                         continue;
                     }
-                    if self.misses_partitions() {
-                        // The disk refused even to note a start: somebody has to make room, and start again.
+                    if self.has_unopened_partitions() {
+                        // The disk rejected even the startup writes. Like an operator, free some space and restart.
                         self.report.outcome("starts without some partition");
-                        self.trouble.disk = true;
-                        self.stop_at_once(StopKind::Kill);
+                        self.faults.disk = true;
+                        self.crash(StopKind::Kill);
                         self.heal_disk();
                         continue;
                     }
-                    return self.look_after_start();
+                    return self.check_after_start();
                 }
                 Err(error) if self.may_not_start() => {
-                    self.say(format!("does not start: {error}"));
+                    self.trace(format!("does not start: {error}"));
                     self.report.outcome("starts refused for a flipped bit");
-                    self.stop_at_once(StopKind::Kill);
+                    self.crash(StopKind::Kill);
                     self.undo_flip();
                 }
-                Err(error) if self.is_troubled() => {
-                    self.say(format!("does not start: {error}"));
+                Err(error) if self.had_disk_fault() => {
+                    self.trace(format!("does not start: {error}"));
                     self.report.outcome("starts refused by disk faults");
-                    self.trouble.disk = true;
-                    // Who is told to restart the machine does so.
+                    self.faults.disk = true;
+                    // Reboot the machine if the error asks for that.
                     let needs_reboot = matches!(error, StartError::Sync(_));
-                    self.stop_at_once(if needs_reboot {
+                    self.crash(if needs_reboot {
                         StopKind::PowerCut
                     } else {
                         StopKind::Kill
@@ -94,9 +94,9 @@ impl World {
         unreachable!("the loop ends by itself")
     }
 
-    /// Whether, under faults, some partition was not opened at all.
-    fn misses_partitions(&self) -> bool {
-        let Some(node) = self.node().filter(|_| self.is_troubled()) else {
+    /// Whether a disk fault prevented some partition from being opened.
+    fn has_unopened_partitions(&self) -> bool {
+        let Some(node) = self.node().filter(|_| self.had_disk_fault()) else {
             return false;
         };
         let image = node.image();
@@ -126,7 +126,7 @@ impl World {
 
     fn coordinators(&mut self, node: &Arc<node::Node>) -> Coordinators {
         let groups = GroupConfig {
-            // Some commits bring their own.
+            // Some commits set their own retention time.
             offsets_retention_ms: i64::MAX / 4,
             offsets_retention_check_interval_ms: 2_000,
             initial_rebalance_delay_ms: 100,
@@ -145,22 +145,22 @@ impl World {
         Coordinators::new(node, settings, Arc::new(uuid))
     }
 
-    /// Everything that has to hold when a node has just come up.
-    fn look_after_start(&mut self) -> Result<(), Broken> {
-        let is_calm = !self.is_troubled();
-        self.say(format!("is up, calm: {is_calm}"));
+    /// Checks all invariants that must hold right after a start.
+    fn check_after_start(&mut self) -> Result<(), Broken> {
+        let is_fault_free = !self.had_disk_fault();
+        self.trace(format!("is up, calm: {is_fault_free}"));
         self.check_image()?;
         if let Some(node) = self.node() {
             self.metadata.start_from(&node.image());
         }
         self.drop_deleted_topics();
-        self.check_service(is_calm)?;
-        self.check_logs_after_start(is_calm)?;
+        self.check_availability(is_fault_free)?;
+        self.check_logs_after_start(is_fault_free)?;
         self.check_compacted_after_start()?;
         self.check_directories()?;
         self.check_members_after_start()?;
-        if is_calm && !self.is_stopped() {
-            self.begun_calmly();
+        if is_fault_free && !self.is_stopped() {
+            self.on_clean_start();
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Everything that happened, as a hash, and as lines when one seed is looked at.
+//! The trace of a run. It is always hashed, and printed when a seed is replayed.
 
 /// FNV-1a over the lines of a run.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! The node, its disk and clock, and what everybody knows.
+//! The state of a single-node run: the node, its disk and clock, the clients and their models.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -17,43 +17,41 @@ use super::clients::metadata::MetadataClient;
 use super::clients::producer::{Producer, WaitingProduce};
 use super::clock::SimulatedClock;
 use super::encryption::Keys;
-use super::faults::{PlannedStop, Trouble};
+use super::faults::{FaultHistory, PlannedStop};
 use super::flips::Flip;
-use super::model::{Compacted, PartitionModel, Sent};
+use super::model::{Compacted, PartitionModel, SentBatch};
 use super::random::Random;
 use super::report::{Broken, Report};
 use super::trace::Trace;
 
-/// The data directory.
 pub(crate) const DATA: &str = "/data";
 
 /// A node that is up.
 pub(crate) struct Running {
     pub(crate) node: Arc<Node>,
     pub(crate) coordinators: Arc<Coordinators>,
-    /// Passes of the flusher on their way; whether each is synced.
+    /// In-flight flush passes, and whether each is synced.
     pub(crate) passes: VecDeque<(FlushPass, bool)>,
-    /// A round of the cleaner on its way.
+    /// The compaction round in progress.
     pub(crate) cleaning: Option<CleanRound>,
 }
 
-/// Everything.
 pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) random: Random,
     pub(crate) disk: SimulatedDisk,
-    /// Where the data directory is encrypted.
+    /// `Some` if the data directory is encrypted.
     pub(crate) keys: Option<Keys>,
     pub(crate) has_ring: bool,
     pub(crate) clock: Arc<SimulatedClock>,
     pub(crate) running: Option<Running>,
-    pub(crate) planned: Option<PlannedStop>,
-    pub(crate) trouble: Trouble,
-    /// A bit that is wrong, outside of clients' segments.
+    pub(crate) planned_stop: Option<PlannedStop>,
+    pub(crate) faults: FaultHistory,
+    /// An injected bit flip outside the segments of user topics.
     pub(crate) flip: Option<Flip>,
     pub(crate) partitions: BTreeMap<GroupId, PartitionModel>,
     pub(crate) compacted: BTreeMap<GroupId, Compacted>,
-    pub(crate) sent: BTreeMap<u64, Sent>,
+    pub(crate) sent: BTreeMap<u64, SentBatch>,
     pub(crate) producers: Vec<Producer>,
     pub(crate) waiting: Vec<WaitingProduce>,
     pub(crate) metadata: MetadataClient,
@@ -61,10 +59,10 @@ pub(crate) struct World {
     pub(crate) members: Members,
     pub(crate) report: Report,
     pub(crate) trace: Trace,
-    /// Topic ids, uuids of members.
+    /// Counter for generating UUIDs.
     pub(crate) next_id: u128,
     pub(crate) next_token: u64,
-    /// `weir.reserve.bytes` of the run, often none.
+    /// The run's `weir.reserve.bytes`; often 0.
     pub(crate) reserve_bytes: u64,
 }
 
@@ -73,7 +71,7 @@ impl World {
         let disk = SimulatedDisk::new(seed ^ 0x5eed);
         disk.record_trace();
         let mut random = Random::new(seed);
-        // Some disks are of a kind where each file is synced for itself.
+        // In some runs the filesystem cannot be synced as a whole, so each file is synced separately.
         disk.set_synced_whole(random.percent(75));
         let reserve_bytes = match random.percent(30) {
             true => random.between(20_000, 40_000),
@@ -87,8 +85,8 @@ impl World {
             has_ring: options.has_ring,
             clock: Arc::new(SimulatedClock::new()),
             running: None,
-            planned: None,
-            trouble: Trouble::default(),
+            planned_stop: None,
+            faults: FaultHistory::default(),
             flip: None,
             partitions: BTreeMap::new(),
             compacted: BTreeMap::new(),
@@ -118,11 +116,10 @@ impl World {
         self.report
     }
 
-    pub(crate) fn say(&mut self, line: impl AsRef<str>) {
+    pub(crate) fn trace(&mut self, line: impl AsRef<str>) {
         self.trace.line(line.as_ref());
     }
 
-    /// Where all data is.
     pub(crate) fn data_dir() -> PathBuf {
         Path::new(DATA).to_path_buf()
     }
@@ -131,7 +128,7 @@ impl World {
         self.running.as_ref().map(|running| running.node.clone())
     }
 
-    /// The open partitions of clients' topics, but for those that are compacted.
+    /// The open partitions of uncompacted user topics.
     pub(crate) fn user_partitions(&self) -> Vec<Arc<Partition>> {
         let Some(running) = &self.running else {
             return Vec::new();
@@ -144,7 +141,7 @@ impl World {
             .collect()
     }
 
-    /// The model of a partition, made when it is first met.
+    /// The model of a partition, created on first use.
     pub(crate) fn model(&mut self, partition: &Partition) -> &mut PartitionModel {
         let model = self
             .partitions
@@ -158,23 +155,23 @@ impl World {
         model
     }
 
-    /// Takes the answers that have come. On a machine that has stopped none is heard any more.
-    pub(crate) fn hear(&mut self) -> Result<(), Broken> {
+    /// Handles the responses that have arrived. A crashed node delivers none.
+    pub(crate) fn poll_responses(&mut self) -> Result<(), Broken> {
         if self.is_stopped() {
             return Ok(());
         }
-        self.hear_produces()?;
-        self.hear_metadata()?;
-        self.hear_groups()?;
-        self.hear_members()
+        self.poll_produces()?;
+        self.poll_metadata()?;
+        self.poll_offset_requests()?;
+        self.poll_members()
     }
 
-    /// Nobody will be answered any more.
-    pub(crate) fn hang_up(&mut self) {
+    /// Drops all pending requests when the node stops.
+    pub(crate) fn disconnect_clients(&mut self) {
         self.waiting.clear();
-        self.producers.iter_mut().for_each(Producer::hang_up);
-        self.metadata.hang_up();
-        self.groups.hang_up();
-        self.members.hang_up();
+        self.producers.iter_mut().for_each(Producer::disconnect);
+        self.metadata.disconnect();
+        self.groups.disconnect();
+        self.members.disconnect();
     }
 }

@@ -1,27 +1,27 @@
-//! Several nodes, from many seeds: `WEIR_CLUSTER_SEEDS`, `WEIR_CLUSTER_SEED` (see `weir_tests::seeds`). The runs with transactions
-//! have `WEIR_TRANSACTIONS_…`, those with the members of groups `WEIR_GROUPS_…`, those with a plot `WEIR_PLOTS_…`, and those with
-//! combined features `WEIR_COMBINED_…`.
+//! Cluster simulations, controlled by `WEIR_CLUSTER_SEEDS` and `WEIR_CLUSTER_SEED` (see `weir_tests::seeds`). The other
+//! kinds of runs use the prefixes `WEIR_TRANSACTIONS`, `WEIR_GROUPS`, `WEIR_PLOTS` (scripted scenarios) and
+//! `WEIR_COMBINED`.
 
 use weir_tests::cluster::{
-    FIRST_COMBINED, FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Options, SEEDS_WITH_GROUPS, run,
+    FIRST_COMBINED, FIRST_WITH_GROUPS, FIRST_WITH_SCENARIO, FIRST_WITH_TRANSACTIONS, Options, SEEDS_WITH_GROUPS, run,
     run_from,
 };
-use weir_tests::seeds::keep_invariants;
+use weir_tests::seeds::check_seeds;
 
-/// Seeds when nobody says how many.
+/// The default number of seeds.
 const SEEDS: u64 = 200;
 const SEEDS_WITH_TRANSACTIONS: u64 = 30;
-const SEEDS_WITH_PLOT: u64 = 16;
+const SCENARIO_SEEDS: u64 = 16;
 const COMBINED_SEEDS: u64 = 128;
 
 #[test]
 fn every_seed_keeps_the_invariants() {
-    keep_invariants("WEIR_CLUSTER", SEEDS, run_from(0));
+    check_seeds("WEIR_CLUSTER", SEEDS, run_from(0));
 }
 
 #[test]
 fn every_seed_with_transactions_keeps_the_invariants() {
-    keep_invariants(
+    check_seeds(
         "WEIR_TRANSACTIONS",
         SEEDS_WITH_TRANSACTIONS,
         run_from(FIRST_WITH_TRANSACTIONS),
@@ -30,23 +30,23 @@ fn every_seed_with_transactions_keeps_the_invariants() {
 
 #[test]
 fn every_seed_with_groups_keeps_the_invariants() {
-    keep_invariants("WEIR_GROUPS", SEEDS_WITH_GROUPS, run_from(FIRST_WITH_GROUPS));
+    check_seeds("WEIR_GROUPS", SEEDS_WITH_GROUPS, run_from(FIRST_WITH_GROUPS));
 }
 
-/// `WEIR_RESTARTS_SEEDS`, `WEIR_RESTARTS_SEED`.
+/// Controlled by `WEIR_RESTARTS_SEEDS` and `WEIR_RESTARTS_SEED`.
 #[test]
 fn every_seed_with_two_replicas_and_restarts_keeps_the_invariants() {
-    keep_invariants("WEIR_RESTARTS", 3, run_from(weir_tests::cluster::FIRST_WITH_RESTARTS));
+    check_seeds("WEIR_RESTARTS", 3, run_from(weir_tests::cluster::FIRST_WITH_RESTARTS));
 }
 
 #[test]
 fn every_seed_with_combined_features_keeps_the_invariants() {
-    keep_invariants("WEIR_COMBINED", COMBINED_SEEDS, run_from(FIRST_COMBINED));
+    check_seeds("WEIR_COMBINED", COMBINED_SEEDS, run_from(FIRST_COMBINED));
 }
 
 #[test]
-fn every_plot_keeps_the_invariants() {
-    keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));
+fn every_scripted_scenario_keeps_the_invariants() {
+    check_seeds("WEIR_PLOTS", SCENARIO_SEEDS, run_from(FIRST_WITH_SCENARIO));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn the_same_seed_gives_the_same_trace() {
         4,
         FIRST_WITH_TRANSACTIONS + 1,
         FIRST_WITH_GROUPS + 1,
-        // Not a table, which writes a random secret to its disk.
+        // These seeds have no table, because a table writes a random secret to disk.
         FIRST_COMBINED + 63,
         FIRST_COMBINED + 3,
     ] {

@@ -1,7 +1,6 @@
-//! Each bug that is planted here is caught by one of the seeds that stand beside it, in the simulation of a node or in that of a cluster.
-//! Those of a group's promises have tests of their own, in `consensus/src/replica/tests/cluster`.
-//! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED`, `WEIR_GROUPS_SEED`, `WEIR_COMBINED_SEED` and
-//! `WEIR_PLOTS_SEED` show what happens in one.
+//! Checks that the node and cluster simulations detect each planted bug with the seeds listed beside it. Bugs in Raft's
+//! own invariants have separate tests in `consensus/src/replica/tests/cluster`. To trace a seed, set `WEIR_SIM_SEED`,
+//! `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED`, `WEIR_GROUPS_SEED`, `WEIR_COMBINED_SEED` or `WEIR_PLOTS_SEED`.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -9,14 +8,14 @@ use std::ops::Range;
 use storage::planted::{Bug, Defect};
 use weir_coordinator::service::planted::ServiceBug;
 use weir_tests::cluster::{
-    FIRST_COMBINED, FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Options, Plot, SEEDS_WITH_GROUPS,
-    Workload, run_from,
+    FIRST_COMBINED, FIRST_WITH_GROUPS, FIRST_WITH_SCENARIO, FIRST_WITH_TRANSACTIONS, Options, SEEDS_WITH_GROUPS,
+    Scenario, Workload, run_from,
 };
-use weir_tests::seeds::{Plantable, catch, number};
+use weir_tests::seeds::{Plantable, assert_caught, env_number};
 use weir_tests::simulation;
 
 fn in_a_node(bug: Bug, seeds: Range<u64>) {
-    catch(bug, seeds, "WEIR_SIM", |seed, is_verbose| {
+    assert_caught(bug, seeds, "WEIR_SIM", |seed, is_verbose| {
         let options = simulation::Options {
             is_verbose,
             ..simulation::Options::default()
@@ -26,32 +25,30 @@ fn in_a_node(bug: Bug, seeds: Range<u64>) {
 }
 
 fn in_a_node_with_a_ring(defect: Defect, seeds: Range<u64>) {
-    catch(defect, seeds, "WEIR_SIM_RING", |seed, is_verbose| {
+    assert_caught(defect, seeds, "WEIR_SIM_RING", |seed, is_verbose| {
         simulation::run(seed, simulation::Options::with_ring(seed, is_verbose))
     });
 }
 
 /// Any change to the nodes changes what a seed does. A stale seed fails at once; `./test reseed` searches for a replacement.
 fn candidates(seed: u64) -> impl Iterator<Item = u64> {
-    std::iter::once(seed).chain(0..number("WEIR_SEARCH_SEEDS").unwrap_or(0))
+    std::iter::once(seed).chain(0..env_number("WEIR_SEARCH_SEEDS").unwrap_or(0))
 }
 
 fn in_a_cluster(bug: Bug, seed: u64) {
-    catch(bug, candidates(seed), "WEIR_CLUSTER", run_from(0));
+    assert_caught(bug, candidates(seed), "WEIR_CLUSTER", run_from(0));
 }
 
-/// The same, of the runs with transactions.
 fn with_transactions(bug: impl Plantable, seed: u64) {
     let seeds = candidates(seed);
-    catch(bug, seeds, "WEIR_TRANSACTIONS", run_from(FIRST_WITH_TRANSACTIONS));
+    assert_caught(bug, seeds, "WEIR_TRANSACTIONS", run_from(FIRST_WITH_TRANSACTIONS));
 }
 
-/// The same, of the runs with the members of groups.
 fn with_groups(bug: impl Plantable, seed: u64) {
     let seeds = candidates(seed);
     let has_failed = Cell::new(false);
-    catch(bug, seeds, "WEIR_GROUPS", |seed, is_verbose| {
-        // That the first seeds pass without a bug is another test's affair.
+    assert_caught(bug, seeds, "WEIR_GROUPS", |seed, is_verbose| {
+        // Skip the control run without the bug for the default seeds, which another test covers.
         match !has_failed.get() || seed >= SEEDS_WITH_GROUPS {
             true => run_from(FIRST_WITH_GROUPS)(seed, is_verbose).inspect_err(|_| has_failed.set(true)),
             false => Ok(simulation::Report::default()),
@@ -59,16 +56,15 @@ fn with_groups(bug: impl Plantable, seed: u64) {
     });
 }
 
-/// The same, of the runs with two replicas and orderly restarts.
 fn with_restarts(defect: Defect, seed: u64) {
     let run = run_from(weir_tests::cluster::FIRST_WITH_RESTARTS);
-    catch(defect, candidates(seed), "WEIR_RESTARTS", run);
+    assert_caught(defect, candidates(seed), "WEIR_RESTARTS", run);
 }
 
-/// The same, of the combined runs that have a feature.
+/// Expects the bug to be caught by a combined run that satisfies `has_feature`.
 fn combined(bug: impl Plantable, seed: u64, has_feature: fn(Options) -> bool) {
     let seeds = candidates(seed).filter(|it| has_feature(Options::of(FIRST_COMBINED + it)));
-    catch(bug, seeds, "WEIR_COMBINED", run_from(FIRST_COMBINED));
+    assert_caught(bug, seeds, "WEIR_COMBINED", run_from(FIRST_COMBINED));
 }
 
 fn with_tie_breakers(bug: impl Plantable, seed: u64) {
@@ -100,10 +96,10 @@ fn with_write_caching(defect: Defect, seed: u64) {
     combined(defect, seed, |it| it.tiered == Some(Workload::Cached));
 }
 
-/// For those that chance would need hundreds of seeds for.
-fn in_a_plot(bug: impl Plantable, plot: Plot) {
-    let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
-    catch(bug, seeds, "WEIR_PLOTS", run_from(FIRST_WITH_PLOT));
+/// For bugs that random faults would need hundreds of seeds to expose.
+fn in_a_scenario(bug: impl Plantable, scenario: Scenario) {
+    let seeds = (scenario as u64..).step_by(Scenario::ALL.len()).take(20);
+    assert_caught(bug, seeds, "WEIR_PLOTS", run_from(FIRST_WITH_SCENARIO));
 }
 
 macro_rules! caught {
@@ -288,12 +284,12 @@ caught! {
 }
 
 caught! {
-    in_a_plot:
-    move_by_old_metadata: MoveByOldMetadata in Plot::CancelledMove,
-    settled_without_confirmation: SettledWithoutConfirmation in Plot::UnheardMove,
-    id_block_by_offset: IdBlockByOffset in Plot::LonelyController,
-    deposed_coordinator_answers: DeposedCoordinatorAnswers in Plot::SleepingCoordinator,
-    vote_before_sync: VoteBeforeSync in Plot::VoteInTheDark,
+    in_a_scenario:
+    move_by_old_metadata: MoveByOldMetadata in Scenario::CancelledMove,
+    settled_without_confirmation: SettledWithoutConfirmation in Scenario::MissedMoveEnd,
+    id_block_by_offset: IdBlockByOffset in Scenario::IsolatedController,
+    deposed_coordinator_answers: DeposedCoordinatorAnswers in Scenario::PausedCoordinator,
+    vote_before_sync: VoteBeforeSync in Scenario::PowerCutAfterVote,
 }
 
 caught! {
@@ -302,16 +298,16 @@ caught! {
 }
 
 #[test]
-fn deletes_on_unconfirmed_settings() {
-    in_a_plot(Defect::DeletesOnUnconfirmedSettings, Plot::StaleLeader);
+fn catches_deletion_on_unconfirmed_settings() {
+    in_a_scenario(Defect::DeletesOnUnconfirmedSettings, Scenario::StaleLeader);
 }
 
 #[test]
-fn compacts_on_unconfirmed_settings() {
-    in_a_plot(Defect::DeletesOnUnconfirmedSettings, Plot::StaleCleaner);
+fn catches_compaction_on_unconfirmed_settings() {
+    in_a_scenario(Defect::DeletesOnUnconfirmedSettings, Scenario::StaleCleaner);
 }
 
 #[test]
-fn ring_freed_before_sync() {
+fn catches_ring_freed_before_sync() {
     in_a_node_with_a_ring(Defect::RingFreedBeforeSync, 0..100);
 }

@@ -1,15 +1,15 @@
-//! A whole node, from many seeds: `WEIR_SIM_SEEDS`, `WEIR_SIM_SEED` (see `weir_tests::seeds`).
+//! Single-node simulations, controlled by `WEIR_SIM_SEEDS` and `WEIR_SIM_SEED` (see `weir_tests::seeds`).
 
-use weir_tests::seeds::{keep_invariants, number};
+use weir_tests::seeds::{check_seeds, env_number};
 use weir_tests::simulation::{Options, run};
 
-/// Seeds when nobody says how many: some seconds.
+/// The default number of seeds, which takes a few seconds.
 const SEEDS: u64 = 100;
 
 #[test]
 fn every_seed_keeps_the_invariants() {
-    let steps = number("WEIR_SIM_STEPS").unwrap_or(Options::default().steps);
-    keep_invariants("WEIR_SIM", SEEDS, |seed, is_verbose| {
+    let steps = env_number("WEIR_SIM_STEPS").unwrap_or(Options::default().steps);
+    check_seeds("WEIR_SIM", SEEDS, |seed, is_verbose| {
         run(
             seed,
             Options {
@@ -21,10 +21,10 @@ fn every_seed_keeps_the_invariants() {
     });
 }
 
-/// `WEIR_SIM_ENCRYPTED_SEEDS`, `WEIR_SIM_ENCRYPTED_SEED`.
+/// Controlled by `WEIR_SIM_ENCRYPTED_SEEDS` and `WEIR_SIM_ENCRYPTED_SEED`.
 #[test]
-fn every_seed_keeps_them_on_an_encrypted_disk() {
-    keep_invariants("WEIR_SIM_ENCRYPTED", SEEDS / 5, |seed, is_verbose| {
+fn every_seed_keeps_the_invariants_on_an_encrypted_disk() {
+    check_seeds("WEIR_SIM_ENCRYPTED", SEEDS / 5, |seed, is_verbose| {
         run(
             seed,
             Options {
@@ -36,10 +36,10 @@ fn every_seed_keeps_them_on_an_encrypted_disk() {
     });
 }
 
-/// `WEIR_SIM_RING_SEEDS`, `WEIR_SIM_RING_SEED`.
+/// Controlled by `WEIR_SIM_RING_SEEDS` and `WEIR_SIM_RING_SEED`.
 #[test]
-fn every_seed_keeps_them_with_a_write_ahead_ring() {
-    keep_invariants("WEIR_SIM_RING", SEEDS, |seed, is_verbose| {
+fn every_seed_keeps_the_invariants_with_a_write_ahead_ring() {
+    check_seeds("WEIR_SIM_RING", SEEDS, |seed, is_verbose| {
         run(seed, Options::with_ring(seed, is_verbose))
     });
 }

@@ -5,7 +5,7 @@ fn of(pattern: &str) -> Option<Subscription> {
 }
 
 #[test]
-fn patterns_are_javas_as_far_as_they_are_regular() {
+fn match_patterns_follow_java_regex_without_lookaround() {
     let matches = |pattern: &str, text: &str| {
         let subscription = of(&format!("client_id={pattern}")).unwrap();
         subscription.patterns[0].1.is_match(text.as_bytes())
@@ -17,7 +17,7 @@ fn patterns_are_javas_as_far_as_they_are_regular() {
 }
 
 #[test]
-fn metrics_have_a_bound() {
+fn rejects_too_many_metric_prefixes() {
     let with = |count: usize| {
         let names: Vec<String> = (0..count).map(|number| format!("org.{number}")).collect();
         Subscription::new(&Overrides::from([("metrics".to_owned(), names.join(","))]))
@@ -27,7 +27,7 @@ fn metrics_have_a_bound() {
 }
 
 #[test]
-fn patterns_have_bounds() {
+fn limits_match_pattern_size_and_count() {
     assert!(of(&format!("client_id={}", "a".repeat(1_024))).is_some());
     assert!(of(&format!("client_id={}", "a".repeat(1_025))).is_none());
     assert!(of("client_id=(?:abcdefgh){800}").is_none());

@@ -1,6 +1,6 @@
-//! The operator's keys, of a file or of what a command prints: one a line, the one that is to hold first.
+//! Reads master keys from a file or a command's output: one key per line, the current key first.
 //!
-//! Invariant: nothing of what is read here goes into an error or the log.
+//! Invariant: key material never appears in errors or logs.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -20,26 +20,25 @@ use crate::KeySource;
 
 const LOG_TARGET: &str = "broker::encryption::keys";
 
-/// The most bytes of a file, or of what a command prints.
+/// Maximum size of a key file or a key command's output.
 const MAX_BYTES: usize = 64 << 10;
-/// So long a command may take.
-const COMMAND_LIMIT: Duration = Duration::from_secs(60);
-/// Between two looks whether it has ended.
-const PAUSE: Duration = Duration::from_millis(2);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often to check whether the key command has exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The keys for the data directory `dir`; at least one.
+/// Like [`read`], but rejects a key file inside the data directory `dir`.
 pub(super) fn load(source: &KeySource, dir: &Path) -> Result<Vec<MasterKey>, KeyError> {
     match source {
-        KeySource::File(path) if lies_in(path, dir) => Err(KeyError::BesideTheData(path.clone())),
+        KeySource::File(path) if is_inside(path, dir) => Err(KeyError::BesideTheData(path.clone())),
         _ => read(source),
     }
 }
 
-/// The keys of a source; at least one.
+/// Reads at least one key from a source.
 pub(super) fn read(source: &KeySource) -> Result<Vec<MasterKey>, KeyError> {
     let text = match source {
         KeySource::File(path) => read_file(path),
-        KeySource::Command(command) => run(command, COMMAND_LIMIT),
+        KeySource::Command(command) => run(command, COMMAND_TIMEOUT),
     };
     let from = source.clone();
     match text {
@@ -48,7 +47,7 @@ pub(super) fn read(source: &KeySource) -> Result<Vec<MasterKey>, KeyError> {
     }
 }
 
-fn lies_in(path: &Path, dir: &Path) -> bool {
+fn is_inside(path: &Path, dir: &Path) -> bool {
     matches!((path.canonicalize(), dir.canonicalize()), (Ok(path), Ok(dir)) if path.starts_with(&dir))
 }
 
@@ -61,7 +60,7 @@ fn read_file(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
 }
 
 fn read_bounded(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
-    // With room for all: a buffer that grows leaves copies.
+    // Preallocate, because a reallocation would leave copies of the keys in memory.
     let mut text = Zeroizing::new(Vec::with_capacity(2 * MAX_BYTES));
     match from.take(MAX_BYTES as u64 + 1).read_to_end(&mut text)? {
         ..=MAX_BYTES => Ok(text),
@@ -69,7 +68,7 @@ fn read_bounded(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     }
 }
 
-/// What a command prints that ends well. What it says on standard error goes where ours does.
+/// Runs a shell command and returns its stdout if it succeeds. Stderr is inherited.
 pub(super) fn run(command: &str, limit: Duration) -> io::Result<Zeroizing<Vec<u8>>> {
     let begun = Instant::now();
     let mut shell = Command::new("/bin/sh");
@@ -88,27 +87,27 @@ pub(super) fn run(command: &str, limit: Duration) -> io::Result<Zeroizing<Vec<u8
                 Some(status) if status.success() => return Ok(text),
                 Some(status) => return Err(io::Error::other(format!("it failed with {status}"))),
                 None if begun.elapsed() > limit => return Err(too_slow()),
-                None => std::thread::sleep(PAUSE),
+                None => std::thread::sleep(POLL_INTERVAL),
             }
         }
     };
     let finished = finish();
-    // It has ended, unless it was too slow or printed too much.
+    // The command is still running only if it timed out or printed too much.
     let _ = child.kill().and_then(|()| child.wait());
     finished
 }
 
-/// The keys of a text, or the number of the line that has none. Empty lines, and those that begin with `#`, are passed over.
+/// Parses keys, skipping empty lines and `#` comments. The error is the number of the invalid line.
 pub(super) fn parse(text: &[u8]) -> Result<Vec<MasterKey>, usize> {
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1usize..);
     let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with(b"#"));
     let keys: Vec<MasterKey> = lines
-        .map(|(line, number)| key(line).ok_or(number))
+        .map(|(line, number)| parse_key(line).ok_or(number))
         .collect::<Result<_, _>>()?;
     if keys.is_empty() { Err(1) } else { Ok(keys) }
 }
 
-fn key(line: &[u8]) -> Option<MasterKey> {
+fn parse_key(line: &[u8]) -> Option<MasterKey> {
     let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
     let bytes = Zeroizing::new(match line.len() == 2 * KEY_LEN {
         true => {

@@ -1,7 +1,7 @@
-//! Encryption at rest: from where a key lies to the disk that a node, or a tool, sees its data directory through.
+//! Encryption at rest: loads the keys and builds the `Disk` through which a node or tool accesses its data directory.
 //!
-//! Invariant: a directory is opened as what it is, or not at all. No setting makes a start encrypt or decrypt what is there: that
-//! is for `weir log encrypt` and `weir log decrypt`.
+//! Invariant: a directory is opened only in its current mode, encrypted or plain. Startup never converts existing data;
+//! only `weir log encrypt` and `weir log decrypt` do.
 
 mod keys;
 #[cfg(test)]
@@ -21,60 +21,52 @@ use crate::KeySource;
 
 const LOG_TARGET: &str = "broker::encryption";
 
-/// Why a data directory is not opened with the key that is given, or without one.
+/// An error in loading a key, or in opening or converting a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The file or the command gives nothing.
+    /// The key file cannot be read, or the key command failed.
     #[error("cannot get a key from {from}: {problem}")]
-    Unavailable {
-        /// Where it was to come from.
-        from: KeySource,
-        /// What happened.
-        problem: io::Error,
-    },
-    /// It gives something else.
+    Unavailable { from: KeySource, problem: io::Error },
+    /// The source contains an invalid key.
     #[error(
         "{from} has an invalid key in line {line}: expected 32 random bytes in base64 or hex, as from `openssl rand -base64 32`"
     )]
     Malformed {
-        /// Where it was to come from.
         from: KeySource,
-        /// From 1.
+        /// One-based line number.
         line: usize,
     },
-    /// Who takes the data would have it.
+    /// The key file is inside the data directory, so it would be stolen with the data.
     #[error("the key file {0} is inside the data directory, where it protects nothing: move it to another disk")]
     BesideTheData(PathBuf),
-    /// A tool was given none.
+    /// A tool was run on an encrypted directory without a key.
     #[error("{0} is encrypted: pass its key with --key-file or --key-command")]
     NotGiven(PathBuf),
-    /// The keyring.
     #[error(transparent)]
     Keyring(#[from] EncryptionError),
-    /// What the directory says of itself.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// One of the node's directories would be left out; why.
+    /// A log directory is unavailable for the given reason, so a conversion would skip it.
     #[error("cannot convert without {0}, one of the node's log.dirs: {1}")]
     Absent(PathBuf, String),
-    /// There is nothing to convert.
+    /// The path to convert is not a data directory.
     #[error(
         "{0} is not a Weir data directory: give the directory that contains weir.meta. To encrypt a new one, start the broker with a key"
     )]
     NoData(PathBuf),
 }
 
-/// The keys of a source, the current one first; at least one.
+/// Reads at least one key from a source. The current key is first.
 pub fn read_keys(source: &KeySource) -> Result<Vec<MasterKey>, KeyError> {
     keys::read(source)
 }
 
-/// The disk of a node that starts in `dir`, which is locked.
+/// Returns the disk for a node's data directory, with encryption if `source` is set. The caller must have locked `dir`.
 pub fn for_node(disk: Arc<dyn Disk>, dir: &Path, source: Option<&KeySource>) -> Result<Arc<dyn Disk>, KeyError> {
     Ok(for_disks(vec![disk], dir, source)?.remove(0))
 }
 
-/// The same for all disks of a node, of which the first has `dir`.
+/// Like [`for_node`], for all of a node's disks. `dir` is on the first disk.
 pub fn for_disks(
     disks: Vec<Arc<dyn Disk>>,
     dir: &Path,
@@ -96,7 +88,7 @@ pub fn for_disks(
     Ok(disks.into_iter().map(|below| Arc::new(disk.over(below)) as _).collect())
 }
 
-/// The disk of a tool that looks into the data directory `dir`. A key that is not needed is not asked for.
+/// Returns the disk for a tool that inspects `dir`. The key is loaded only if the directory is encrypted.
 pub fn for_tool(disk: Arc<dyn Disk>, dir: &Path, source: Option<&KeySource>) -> Result<Arc<dyn Disk>, KeyError> {
     if !has_keyring(dir) && !matches!(is_marked(&*disk, dir), Ok(Some(true))) {
         return Ok(disk);
@@ -105,7 +97,7 @@ pub fn for_tool(disk: Arc<dyn Disk>, dir: &Path, source: Option<&KeySource>) -> 
     Ok(Arc::new(EncryptedDisk::as_it_is(disk, dir, &keys::load(source, dir)?)?))
 }
 
-/// Encrypts, or decrypts, the files of the data directory `dir`, which is locked, and of the node's other directories.
+/// Encrypts or decrypts `dir` and the node's other log directories. The caller must have locked `dir`.
 pub fn convert(disk: Arc<dyn Disk>, dir: &Path, source: &KeySource, encrypts: bool) -> Result<Converted, KeyError> {
     let mut further = Vec::new();
     if let Some(roster) = Roster::read(&*disk, dir)? {
@@ -131,12 +123,12 @@ pub fn convert(disk: Arc<dyn Disk>, dir: &Path, source: &KeySource, encrypts: bo
     })
 }
 
-/// Whether `dir` is a data directory that is encrypted, or on its way there or back.
+/// Whether `dir` is encrypted or partially converted.
 pub fn has_keyring(dir: &Path) -> bool {
     dir.join(KEYRING).exists()
 }
 
-/// Whether `weir.meta` says that the directory is encrypted; `None` where there is none.
+/// Whether `weir.meta` marks the directory as encrypted; `None` if that file is missing.
 fn is_marked(plain: &dyn Disk, dir: &Path) -> Result<Option<bool>, DataDirError> {
     match read_meta(plain, dir) {
         Err(DataDirError::Encrypted(_)) => Ok(Some(true)),

@@ -1,4 +1,4 @@
-//! Keys as operators write them, and commands that give none.
+//! Tests of key parsing and key commands.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use storage::disk::encrypted::MasterKey;
 use super::keys::{parse, run};
 
 #[test]
-fn keys_are_base64_or_hex_one_a_line() {
+fn parses_one_base64_or_hex_key_per_line() {
     let text = format!("# new\r\n{}=\r\n\n  {}\n", "A".repeat(43), "aB".repeat(32));
     let found: Vec<String> = parse(text.as_bytes())
         .unwrap()
@@ -22,7 +22,7 @@ fn keys_are_base64_or_hex_one_a_line() {
 }
 
 #[test]
-fn a_command_counts_only_if_it_ends_well_in_time() {
+fn key_command_fails_on_error_exit_timeout_or_large_output() {
     let patient = Duration::from_secs(60);
     assert_eq!(*run("echo key", patient).unwrap(), b"key\n");
     for (command, limit, told) in [

@@ -1,7 +1,8 @@
 //! The SCRAM credentials in a backup. A broker encrypts them, so the backup's client and location never have them in the clear.
 //!
-//! The plaintext is a sequence of `UserScramCredentialRecord`s as the metadata log has them, each after its length as a big-endian u32.
-//! [`MasterKey::seal`](storage::disk::encrypted::MasterKey::seal) defines the rest.
+//! The plaintext is a sequence of `UserScramCredentialRecord`s in the metadata log's encoding, each prefixed with its
+//! length as a big-endian u32. [`MasterKey::seal`](storage::disk::encrypted::MasterKey::seal) defines the encrypted
+//! format.
 
 use std::path::Path;
 
@@ -13,20 +14,20 @@ use zeroize::Zeroizing;
 use super::{KeyError, keys};
 use crate::KeySource;
 
-/// The setting with the broker's key file. Without it no credential leaves the broker.
+/// The setting that names the broker's key file. If it is unset, no credentials are exported.
 pub const KEY_FILE: &str = "weir.backup.users.key.file";
 const PURPOSE: &str = "weir backup users 1";
 
-/// Why credentials are not encrypted or decrypted.
+/// An error in encrypting or decrypting credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum UsersError {
-    /// The key file.
+    /// The key file is unreadable or invalid.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// The cipher, or a record.
+    /// Encryption or record encoding failed.
     #[error("cannot encrypt the credentials: {0}")]
     Encrypt(String),
-    /// No key in the file fits.
+    /// No key in the file decrypts the data.
     #[error("no key in {0} decrypts the users of this backup: pass the brokers' {KEY_FILE} from that time")]
     WrongKey(KeySource),
     /// The plaintext is not in the known format.
@@ -48,7 +49,7 @@ pub fn seal(image: &Image, key_file: &Path) -> Result<Vec<u8>, UsersError> {
     sealed.map_err(|error| UsersError::Encrypt(error.to_string()))
 }
 
-/// Decrypts them with any key in a file, and returns the records that create the users.
+/// Decrypts credentials with any key in a file, and returns the records that create the users.
 pub fn unseal(sealed: &[u8], key_file: &Path) -> Result<Vec<Record>, UsersError> {
     let source = KeySource::File(key_file.to_owned());
     let plain = keys::read(&source)?.iter().find_map(|key| key.unseal(PURPOSE, sealed));

@@ -16,9 +16,9 @@ fn start(variables: &[(&str, &str)]) -> Result<BrokerConfig, String> {
 }
 
 #[test]
-fn every_property_has_a_variable_that_is_read() {
+fn every_property_can_be_set_by_an_environment_variable() {
     for property in properties::broker_properties() {
-        // No variable of Kafka's image can say upper case.
+        // The image's variable names cannot express upper-case letters.
         if property.name != "zookeeper.clientCnxnSocket" {
             assert_eq!(
                 pairs(&[(&variable(property.name), "1")]),
@@ -31,7 +31,7 @@ fn every_property_has_a_variable_that_is_read() {
 }
 
 #[test]
-fn what_others_put_there_is_passed_over() {
+fn ignores_kubernetes_and_start_script_variables() {
     let others = [
         ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
         ("KAFKA_SERVICE_HOST", "10.0.0.1"),
@@ -60,7 +60,7 @@ fn what_others_put_there_is_passed_over() {
 }
 
 #[test]
-fn an_unknown_variable_is_one_warning_and_no_error() {
+fn unknown_variables_cause_a_single_warning() {
     let config = start(&[
         ("KAFKA_HOME", "/opt/kafka"),
         ("KAFKA_NUM_PARTITION", "3"),
@@ -76,7 +76,7 @@ fn an_unknown_variable_is_one_warning_and_no_error() {
 }
 
 #[test]
-fn a_wrong_value_of_a_known_property_stops_the_start() {
+fn invalid_variable_value_prevents_startup() {
     let said = start(&[("KAFKA_LOG_RETENTION_HOURS", "7d"), ("KAFKA_NUM_PARTITIONS", "\"3\"")]).unwrap_err();
     assert!(
         said.starts_with(
@@ -88,7 +88,7 @@ fn a_wrong_value_of_a_known_property_stops_the_start() {
 }
 
 #[test]
-fn bitnamis_names_are_read_below_kafkas() {
+fn kafka_variable_takes_precedence_over_bitnami_variable() {
     let read = |variables: &[(&str, &str)]| start(variables).unwrap().topics.num_partitions;
     assert_eq!(read(&[("KAFKA_CFG_NUM_PARTITIONS", "3")]), 3);
     assert_eq!(
@@ -98,7 +98,7 @@ fn bitnamis_names_are_read_below_kafkas() {
 }
 
 #[test]
-fn where_only_advertised_listeners_are_set_their_ports_are_listened_on() {
+fn derives_listeners_from_advertised_listeners() {
     let read = |variables: &[(&str, &str)]| {
         let of = |(name, value): (String, String)| (name == "listeners").then_some(value);
         pairs(variables).into_iter().find_map(of)
@@ -113,7 +113,7 @@ fn where_only_advertised_listeners_are_set_their_ports_are_listened_on() {
 }
 
 #[test]
-fn listeners_of_the_environment_do_not_take_the_files_advertised_ones() {
+fn listeners_variable_discards_advertised_listeners_from_file() {
     let mut assignments = in_file(&[
         ("listeners", "PLAINTEXT://:9092"),
         ("advertised.listeners", "PLAINTEXT://localhost:9092"),

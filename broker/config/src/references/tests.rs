@@ -3,10 +3,10 @@ use std::path::Path;
 use super::{Outside, resolve};
 use crate::tests::{in_file, start};
 
-/// One variable, and two files.
-struct Fixed;
+/// Has one variable and two files.
+struct FakeEnvironment;
 
-impl Outside for Fixed {
+impl Outside for FakeEnvironment {
     fn variable(&self, name: &str) -> Option<String> {
         (name == "NODE").then(|| "7".to_owned())
     }
@@ -41,7 +41,7 @@ const PROVIDERS: [(&str, &str); 7] = [
 
 fn value(text: &str) -> String {
     let assignments = in_file(&[&PROVIDERS[..], &[("x", text)]].concat());
-    let resolved = resolve(assignments, &Fixed);
+    let resolved = resolve(assignments, &FakeEnvironment);
     assert_eq!(resolved.len(), 1, "the providers have no other use");
     resolved[0].value.clone()
 }
@@ -55,7 +55,7 @@ fn references_to_variables_and_files_are_resolved() {
 }
 
 #[test]
-fn what_is_not_found_or_not_allowed_stays() {
+fn missing_or_disallowed_references_stay_unresolved() {
     for text in [
         "${env:HOME}",
         "${env:NOTHING}",
@@ -73,7 +73,7 @@ fn what_is_not_found_or_not_allowed_stays() {
 }
 
 #[test]
-fn without_providers_nothing_is_resolved_and_the_message_says_so() {
-    let resolved = resolve(in_file(&[("node.id", "${env:NODE}")]), &Fixed);
+fn unresolved_reference_error_mentions_config_providers() {
+    let resolved = resolve(in_file(&[("node.id", "${env:NODE}")]), &FakeEnvironment);
     assert!(start(resolved).unwrap_err().to_string().contains("config.providers"));
 }

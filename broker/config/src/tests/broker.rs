@@ -2,13 +2,13 @@ use std::path::PathBuf;
 
 use proptest::prelude::*;
 
-use super::{broker, broker_of, in_file, overrides, refusal, start};
+use super::{broker, broker_of, config_error, in_file, overrides, start};
 use crate::describe::describe_broker;
 use crate::topic::TopicKind;
 use crate::{Assignment, ConfigError, HostPort, Origin};
 
 /// The properties of the file that Kafka 4.3 ships, as a combined broker and controller.
-pub(super) const SHIPPED: [(&str, &str); 23] = [
+pub(super) const KAFKA_SAMPLE: [(&str, &str); 23] = [
     ("process.roles", "broker,controller"),
     ("node.id", "1"),
     ("controller.quorum.bootstrap.servers", "localhost:9093"),
@@ -53,7 +53,7 @@ pub(super) fn assignment(name: &str, value: &str, origin: Origin) -> Assignment 
 }
 
 #[test]
-fn without_configuration_it_serves_this_machine_from_data() {
+fn defaults_to_loopback_and_a_local_data_directory() {
     let config = broker(&[]);
     assert_eq!(config.node_id, 1);
     assert_eq!(config.data_dir, PathBuf::from("data"));
@@ -72,8 +72,8 @@ fn without_configuration_it_serves_this_machine_from_data() {
 }
 
 #[test]
-fn the_file_that_kafka_ships_starts() {
-    let config = broker(&SHIPPED);
+fn accepts_kafkas_sample_server_properties() {
+    let config = broker(&KAFKA_SAMPLE);
     assert_eq!(config.data_dir, PathBuf::from("/tmp/kraft-combined-logs"));
     assert_eq!(config.listeners.first().name, "PLAINTEXT");
     assert_eq!(config.listeners.first().listen, address(":9092"));
@@ -91,7 +91,7 @@ fn the_file_that_kafka_ships_starts() {
 }
 
 #[test]
-fn flags_win_over_set_that_over_the_file() {
+fn precedence_is_flag_then_set_then_environment_then_file() {
     let name = "num.partitions";
     let file = in_file(&[(name, "2"), (name, "3")]).into_iter();
     let layers = |more: Vec<Assignment>| {
@@ -111,22 +111,22 @@ fn flags_win_over_set_that_over_the_file() {
 }
 
 #[test]
-fn a_stronger_layer_mends_a_weaker_one() {
+fn overridden_invalid_value_is_not_an_error() {
     let mut assignments = in_file(&[("authorizer.class.name", "Some")]);
     assignments.push(assignment("authorizer.class.name", "", Origin::Set));
     broker_of(assignments).unwrap();
 }
 
 #[test]
-fn a_typing_error_is_refused_with_the_right_name() {
+fn rejects_misspelled_property_with_a_suggestion() {
     assert_eq!(
-        refusal(&[("num.partitions", "1"), ("log.retention.hour", "1")]),
+        config_error(&[("num.partitions", "1"), ("log.retention.hour", "1")]),
         "server.properties, line 2: unknown property log.retention.hour; did you mean log.retention.hours?"
     );
 }
 
 #[test]
-fn other_unknown_names_are_one_warning_that_shows_no_value() {
+fn unknown_properties_cause_one_warning_without_values() {
     let config = broker(&[
         ("confluent.license", "secret"),
         ("num.partitions", "4"),
@@ -144,7 +144,7 @@ fn other_unknown_names_are_one_warning_that_shows_no_value() {
 }
 
 #[test]
-fn names_of_older_kafkas_are_no_typing_errors() {
+fn legacy_kafka_properties_are_not_treated_as_typos() {
     for name in [
         "leader.imbalance.per.broker.percentage",
         "quota.producer.default",
@@ -157,7 +157,7 @@ fn names_of_older_kafkas_are_no_typing_errors() {
 }
 
 #[test]
-fn all_problems_are_told_at_once_in_the_order_of_the_file() {
+fn reports_all_errors_in_line_order() {
     let problems = start(in_file(&[
         ("min.insync.replica", "1"),
         ("log.retention.hours", "0"),
@@ -180,7 +180,7 @@ fn all_problems_are_told_at_once_in_the_order_of_the_file() {
 }
 
 #[test]
-fn problems_of_the_command_line_are_told_beside_the_files() {
+fn reports_command_line_and_file_errors_together() {
     let mut assignments = in_file(&[("log.retention.hours", "0")]);
     assignments.push(assignment("default.replication.factor", "0", Origin::Set));
     assignments.push(assignment("group.min.session.timeout.ms", "0", Origin::Set));
@@ -189,7 +189,7 @@ fn problems_of_the_command_line_are_told_beside_the_files() {
 }
 
 #[test]
-fn a_name_with_two_values_is_told() {
+fn warns_about_duplicate_property_with_different_value() {
     let warnings = |pairs: &[(&str, &str)]| broker(pairs).warnings();
     assert_eq!(
         warnings(&[("num.partitions", "1"), ("num.partitions", "2")]),
@@ -199,7 +199,7 @@ fn a_name_with_two_values_is_told() {
 }
 
 #[test]
-fn of_several_directories_only_those_are_cordoned_that_there_are() {
+fn cordoned_dirs_must_be_in_log_dirs() {
     let several = broker(&[("log.dirs", "/a, /b,/c"), ("cordoned.log.dirs", "/b/")]);
     assert_eq!(several.data_dir, PathBuf::from("/a"));
     assert_eq!(several.further_dirs, ["/b", "/c"].map(PathBuf::from));
@@ -209,12 +209,12 @@ fn of_several_directories_only_those_are_cordoned_that_there_are() {
         [None, None, None]
     );
     assert!(several.refuse_cordon("/a,/d").is_some_and(|it| it.contains("has /d")));
-    assert!(refusal(&[("log.dirs", "/a,/b"), ("cordoned.log.dirs", "/d")]).contains("not in log.dirs"));
+    assert!(config_error(&[("log.dirs", "/a,/b"), ("cordoned.log.dirs", "/d")]).contains("not in log.dirs"));
     assert_eq!(broker(&[("log.dirs", "/a")]).refuse_cordon("yes"), None);
 }
 
 #[test]
-fn a_comma_too_many_means_nothing() {
+fn ignores_extra_commas_in_lists() {
     assert_eq!(broker(&[("log.dirs", "/data, ")]).data_dir, PathBuf::from("/data"));
     assert_eq!(
         broker(&[("listeners", ",PLAINTEXT://:7")])
@@ -227,8 +227,8 @@ fn a_comma_too_many_means_nothing() {
 }
 
 #[test]
-fn a_wrong_value_is_refused_with_what_would_be_right() {
-    let said = |name, value| refusal(&[(name, value)]).split_once(": ").unwrap().1.to_owned();
+fn invalid_value_error_describes_expected_values() {
+    let said = |name, value| config_error(&[(name, value)]).split_once(": ").unwrap().1.to_owned();
     assert_eq!(
         said("num.partitions", "x"),
         r#"invalid value "x" for num.partitions: expected a number of type INT"#
@@ -251,7 +251,7 @@ fn a_wrong_value_is_refused_with_what_would_be_right() {
 }
 
 #[test]
-fn what_would_give_false_safety_is_refused() {
+fn rejects_settings_that_are_unsafe_to_ignore() {
     for (name, value) in [
         ("authorizer.class.name", "com.example.RangerAuthorizer"),
         ("weir.audit.to", "syslog"),
@@ -259,10 +259,10 @@ fn what_would_give_false_safety_is_refused() {
         ("create.topic.policy.class.name", "Policy"),
         ("process.roles", "controller"),
     ] {
-        let sentence = refusal(&[(name, value)]);
+        let sentence = config_error(&[(name, value)]);
         assert!(sentence.starts_with("server.properties, line 1: "), "{sentence}");
     }
-    // The same at their defaults promise nothing.
+    // Such settings are accepted at their default values.
     broker(&[
         ("authorizer.class.name", ""),
         ("security.inter.broker.protocol", "PLAINTEXT"),
@@ -275,7 +275,7 @@ fn what_would_give_false_safety_is_refused() {
 }
 
 #[test]
-fn config_providers_are_served_at_startup_only() {
+fn rejects_dynamic_change_of_config_providers() {
     let (config, none) = (broker(&[("config.providers", "file")]), overrides(&[]));
     let set = |value| config.with_dynamic(&overrides(&[("config.providers", value)]), &none);
     assert!(matches!(set("env"), Err(ConfigError::Refused { .. })));
@@ -283,7 +283,7 @@ fn config_providers_are_served_at_startup_only() {
 }
 
 #[test]
-fn what_has_no_effect_is_warned_about_once_it_differs() {
+fn warns_about_ignored_settings_with_non_default_values() {
     let warnings = broker(&[
         ("num.io.threads", "16"),
         ("ssl.protocol", "TLSv1.2"),
@@ -298,7 +298,7 @@ fn what_has_no_effect_is_warned_about_once_it_differs() {
         ]
     );
     for (name, value) in [
-        // Kafka does not apply them to PLAINTEXT either.
+        // Kafka does not apply these settings to PLAINTEXT listeners either.
         ("ssl.client.auth", "required"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
         ("principal.builder.class", "Own"),
@@ -308,7 +308,7 @@ fn what_has_no_effect_is_warned_about_once_it_differs() {
 }
 
 #[test]
-fn a_wrong_value_of_what_has_no_effect_stops_nobody() {
+fn invalid_value_of_ignored_setting_does_not_prevent_startup() {
     let config = broker(&[
         ("num.io.threads", "x"),
         ("sasl.login.read.timeout.ms", "soon"),
@@ -317,9 +317,9 @@ fn a_wrong_value_of_what_has_no_effect_stops_nobody() {
     ]);
     assert_eq!(config.warnings().len(), 3, "{:?}", config.warnings());
     assert_eq!(config.settings().int("num.io.threads"), 8);
-    // The nodes of the quorum are counted.
-    assert!(refusal(&[("controller.quorum.voters", "1@a:9093,2@b")]).contains("ID@HOST:PORT"));
-    // Who changes a running broker is there to hear of it.
+    // The voter list is not ignored, so it is validated.
+    assert!(config_error(&[("controller.quorum.voters", "1@a:9093,2@b")]).contains("ID@HOST:PORT"));
+    // A dynamic change is rejected, because its caller sees the error.
     let change = overrides(&[("num.io.threads", "x")]);
     config.with_dynamic(&change, &overrides(&[])).unwrap_err();
 }
@@ -339,11 +339,11 @@ fn an_invalid_tiering_setting_prevents_startup_only_if_it_matters() {
     start(in_file(&[(enable.0, "yes")])).unwrap_err();
 }
 
-/// Defaults that other releases of Kafka have than 4.3.
+/// Defaults of other Kafka releases that differ from those of 4.3.
 const OTHER_DEFAULTS: &str = include_str!("../testdata/kafka-other-defaults.tsv");
 
 #[test]
-fn no_default_of_another_kafka_stops_the_start() {
+fn accepts_defaults_of_other_kafka_releases() {
     let rows: Vec<Vec<&str>> = OTHER_DEFAULTS
         .lines()
         .filter(|line| !line.starts_with('#'))
@@ -362,17 +362,17 @@ fn node_id_and_broker_id_agree() {
     assert_eq!(broker(&[("broker.id", "7")]).node_id, 7);
     assert_eq!(broker(&[("broker.id", "0")]).node_id, 0);
     assert_eq!(broker(&[("node.id", "0")]).node_id, 0);
-    // As old files ask for an id to be given: the only broker there is has the default one.
+    // Old files ask for a generated id. A single broker gets the default id.
     let given = [("broker.id", "-1"), ("broker.id.generation.enable", "true")];
     assert_eq!(broker(&given).node_id, 1);
     assert_eq!(broker(&[("broker.id", "7"), ("node.id", "7")]).node_id, 7);
-    assert!(refusal(&[("broker.id", "7"), ("node.id", "8")]).contains("remove broker.id"));
+    assert!(config_error(&[("broker.id", "7"), ("node.id", "8")]).contains("remove broker.id"));
     assert_eq!(broker(&[("node.id", "-1")]).node_id, 1);
     assert_eq!(broker(&[("node.id", "-1"), ("broker.id", "0")]).node_id, 0);
 }
 
 #[test]
-fn of_node_id_and_broker_id_the_stronger_place_wins() {
+fn source_precedence_decides_between_node_id_and_broker_id() {
     for name in ["node.id", "broker.id"] {
         for other in ["node.id", "broker.id"] {
             let mut assignments = in_file(&[(name, "0")]);
@@ -390,7 +390,7 @@ fn of_node_id_and_broker_id_the_stronger_place_wins() {
 }
 
 #[test]
-fn values_that_do_not_fit_together_are_refused() {
+fn rejects_conflicting_values() {
     for pairs in [
         &[
             ("group.min.session.timeout.ms", "9000"),
@@ -418,7 +418,7 @@ fn values_that_do_not_fit_together_are_refused() {
 }
 
 #[test]
-fn limits_are_read() {
+fn parses_connection_and_size_limits() {
     let config = broker(&[
         ("max.connections.per.ip.overrides", "10.0.0.1:5, [::1]:6,host:7"),
         ("connections.max.idle.ms", "-1"),
@@ -446,7 +446,7 @@ fn limits_are_read() {
 }
 
 #[test]
-fn requests_change_what_is_dynamic_and_nothing_else() {
+fn only_dynamic_properties_can_change_at_runtime() {
     let config = broker(&[("message.max.bytes", "1")]);
     let none = overrides(&[]);
     let changed = config
@@ -468,7 +468,7 @@ fn requests_change_what_is_dynamic_and_nothing_else() {
 }
 
 #[test]
-fn addresses_are_read_and_written_in_one_form() {
+fn host_port_round_trips_and_rejects_malformed_input() {
     for text in ["localhost:1", "10.0.0.1:65535", "[::1]:0", "a-b.c_d:9", ":9092"] {
         assert_eq!(address(text).to_string(), text);
     }
@@ -481,13 +481,13 @@ fn addresses_are_read_and_written_in_one_form() {
 
 proptest! {
     #[test]
-    fn no_value_of_any_property_makes_it_panic(index in any::<prop::sample::Index>(), value in r"\PC{0,40}") {
+    fn arbitrary_values_do_not_panic(index in any::<prop::sample::Index>(), value in r"\PC{0,40}") {
         let names: Vec<_> = crate::properties::broker_properties().map(|property| property.name).collect();
         let _ = broker_of(in_file(&[(names[index.index(names.len())], &value)]));
     }
 
     #[test]
-    fn no_number_makes_it_panic(index in any::<prop::sample::Index>(), value in prop_oneof![any::<i64>(), -3i64..3, any::<i32>().prop_map(i64::from)]) {
+    fn arbitrary_numbers_do_not_panic(index in any::<prop::sample::Index>(), value in prop_oneof![any::<i64>(), -3i64..3, any::<i32>().prop_map(i64::from)]) {
         let names: Vec<_> = crate::properties::broker_properties().map(|property| property.name).collect();
         if let Ok(config) = broker_of(in_file(&[(names[index.index(names.len())], &value.to_string())])) {
             crate::describe::describe_broker(&config);
@@ -495,13 +495,13 @@ proptest! {
     }
 
     #[test]
-    fn no_listeners_make_it_panic(listeners in r"[A-C:/0-9.,\[\]]{0,40}", advertised in r"[A-C:/0-9.,\[\]]{0,40}") {
+    fn arbitrary_listeners_do_not_panic(listeners in r"[A-C:/0-9.,\[\]]{0,40}", advertised in r"[A-C:/0-9.,\[\]]{0,40}") {
         let _ = broker_of(in_file(&[("listeners", &listeners), ("advertised.listeners", &advertised)]));
     }
 }
 
 #[test]
-fn a_change_of_a_running_broker_keeps_to_kafkas_rules() {
+fn validates_dynamic_thread_and_connection_limits_like_kafka() {
     let current = broker(&[("num.io.threads", "8")]);
     let change = |pairs: &[(&str, &str)]| {
         let changed = current.with_dynamic(&overrides(pairs), &overrides(&[])).unwrap();

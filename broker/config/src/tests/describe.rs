@@ -13,7 +13,7 @@ fn entry(entries: &[ConfigEntry], name: &str) -> ConfigEntry {
         .clone()
 }
 
-fn said(entry: &ConfigEntry) -> Vec<(&str, &str, ConfigSource)> {
+fn synonyms(entry: &ConfigEntry) -> Vec<(&str, &str, ConfigSource)> {
     entry
         .synonyms
         .iter()
@@ -22,7 +22,7 @@ fn said(entry: &ConfigEntry) -> Vec<(&str, &str, ConfigSource)> {
 }
 
 #[test]
-fn a_topic_has_the_names_that_kafka_reports_and_weirs_own() {
+fn describe_topic_lists_kafka_and_weir_properties() {
     let section = include_str!("../testdata/kafka-4.4-reported.tsv")
         .split("# TOPIC\n")
         .nth(1)
@@ -54,13 +54,13 @@ fn a_topic_has_the_names_that_kafka_reports_and_weirs_own() {
             .iter()
             .all(|entry| entry.is_default() && !entry.documentation.is_empty())
     );
-    // What is not read-only is copied to other clusters, which know Kafka's properties.
+    // MirrorMaker copies writable properties to other clusters, which know only Kafka's properties.
     let read_only: Vec<_> = entries.iter().filter(|entry| entry.read_only).collect();
     assert_eq!(read_only.iter().map(|it| &*it.name).collect::<Vec<_>>(), own);
 }
 
 #[test]
-fn a_topics_value_says_where_it_is_from() {
+fn describe_topic_reports_sources_and_synonyms() {
     let broker = broker(&[("log.segment.bytes", "2097152"), ("log.retention.hours", "1")]);
     let entries = describe_topic(
         &broker,
@@ -71,15 +71,18 @@ fn a_topics_value_says_where_it_is_from() {
     assert_eq!(segment.value.as_deref(), Some("2097152"));
     assert_eq!(segment.source, ConfigSource::StaticBroker);
     assert_eq!(
-        said(&segment),
+        synonyms(&segment),
         [
             ("log.segment.bytes", "2097152", ConfigSource::StaticBroker),
             ("log.segment.bytes", "1073741824", ConfigSource::Default),
         ]
     );
     let retention = entry(&entries, "retention.ms");
-    // What is said in hours alone is no synonym to Kafka, nor a source.
-    assert_eq!(said(&retention), [("retention.ms", "9", ConfigSource::DynamicTopic)]);
+    // As in Kafka, `log.retention.hours` alone is reported neither as a synonym nor as the source.
+    assert_eq!(
+        synonyms(&retention),
+        [("retention.ms", "9", ConfigSource::DynamicTopic)]
+    );
     assert_eq!(
         entry(&entries, "cleanup.policy").value.as_deref(),
         Some("compact,delete")
@@ -110,7 +113,7 @@ fn an_internal_topic_does_not_show_the_brokers_write_caching() {
 }
 
 #[test]
-fn a_broker_has_the_names_that_kafka_reports_and_weirs_own() {
+fn describe_broker_lists_kafka_and_weir_properties() {
     let entries = describe_broker(&broker(&[]));
     assert!(entries.is_sorted_by_key(|entry| &entry.name));
     let own = |entry: &&ConfigEntry| entry.name.starts_with("weir.") || entry.name.starts_with("write.caching");
@@ -144,7 +147,7 @@ fn a_broker_has_the_names_that_kafka_reports_and_weirs_own() {
 }
 
 #[test]
-fn a_brokers_value_says_where_it_is_from() {
+fn describe_broker_reports_sources_and_hides_secrets() {
     let broker = broker(&[
         ("log.retention.hours", "2"),
         ("ssl.keystore.password", "secret"),
@@ -162,7 +165,7 @@ fn a_brokers_value_says_where_it_is_from() {
     let hours = entry(&entries, "log.retention.hours");
     assert_eq!((hours.source, hours.read_only), (ConfigSource::StaticBroker, true));
     assert_eq!(
-        said(&hours),
+        synonyms(&hours),
         [
             ("log.retention.hours", "2", ConfigSource::StaticBroker),
             ("log.retention.hours", "168", ConfigSource::Default)
@@ -197,7 +200,7 @@ fn a_brokers_value_says_where_it_is_from() {
         for_all.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(),
         ["log.retention.ms"]
     );
-    // Topics hear of it.
+    // Topics inherit the dynamic default.
     let topic = describe_topic(&dynamic, &overrides(&[]), TopicKind::User);
     assert_eq!(entry(&topic, "retention.ms").source, ConfigSource::DynamicDefaultBroker);
 }
@@ -219,7 +222,7 @@ fn groups_and_client_metrics_are_described() {
 }
 
 #[test]
-fn sources_and_types_have_kafkas_numbers() {
+fn config_source_and_type_ids_match_kafka() {
     let ids = ConfigSource::OF_BROKERS.map(ConfigSource::id);
     assert_eq!(ids, [2, 3, 4, 5]);
     assert_eq!(ConfigSource::DynamicTopic.id(), 1);

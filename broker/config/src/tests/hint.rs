@@ -1,12 +1,12 @@
 use super::{in_file, start};
 use crate::{Assignment, Origin};
 
-fn said(name: &str, value: &str) -> String {
+fn error_for(name: &str, value: &str) -> String {
     start(in_file(&[(name, value)])).unwrap_err().to_string()
 }
 
 #[test]
-fn a_number_with_a_unit_is_told_in_the_propertys_own() {
+fn value_with_unit_suffix_suggests_the_converted_number() {
     for (name, value, told) in [
         ("log.segment.bytes", "512MB", "write 512MB as 536870912"),
         (
@@ -25,32 +25,32 @@ fn a_number_with_a_unit_is_told_in_the_propertys_own() {
         ("log.segment.bytes", "536_870_912", "write it as 536870912"),
         ("log.segment.bytes", "536,870,912", "write it as 536870912"),
     ] {
-        assert!(said(name, value).ends_with(told), "{}", said(name, value));
+        assert!(error_for(name, value).ends_with(told), "{}", error_for(name, value));
     }
-    // What has no sense in the property's unit is left to its user.
-    assert!(said("log.retention.hours", "5m").ends_with("expected a number of type INT"));
-    assert!(said("num.partitions", "3x").ends_with("expected a number of type INT"));
+    // No suggestion if the value does not convert to the property's unit.
+    assert!(error_for("log.retention.hours", "5m").ends_with("expected a number of type INT"));
+    assert!(error_for("num.partitions", "3x").ends_with("expected a number of type INT"));
 }
 
 #[test]
-fn quotes_comments_and_references_are_named() {
-    assert!(said("num.partitions", "\"3\"").contains("remove the quotes"));
-    assert!(said("log.dirs", "'/data'").contains("remove the quotes"));
-    assert!(said("num.partitions", "3 # three").contains("its own line"));
-    assert!(said("log.dirs", "/data # the disk").contains("its own line"));
-    assert!(said("node.id", "${BROKER_ID}").contains("config.providers"));
-    assert!(said("broker.rack", "${env:RACK}").contains("config.providers"));
+fn errors_point_out_quotes_comments_and_unresolved_references() {
+    assert!(error_for("num.partitions", "\"3\"").contains("remove the quotes"));
+    assert!(error_for("log.dirs", "'/data'").contains("remove the quotes"));
+    assert!(error_for("num.partitions", "3 # three").contains("its own line"));
+    assert!(error_for("log.dirs", "/data # the disk").contains("its own line"));
+    assert!(error_for("node.id", "${BROKER_ID}").contains("config.providers"));
+    assert!(error_for("broker.rack", "${env:RACK}").contains("config.providers"));
 }
 
 #[test]
-fn a_path_that_is_none_here_is_refused() {
-    assert!(said("log.dirs", "~/kafka").contains("./~/kafka"));
-    assert!(said("log.dir", "C:\\kafka").contains("Windows"));
-    assert!(said("log.dirs", "C:\tmp").contains("backslash"));
+fn rejects_tilde_and_windows_paths() {
+    assert!(error_for("log.dirs", "~/kafka").contains("./~/kafka"));
+    assert!(error_for("log.dir", "C:\\kafka").contains("Windows"));
+    assert!(error_for("log.dirs", "C:\tmp").contains("backslash"));
 }
 
 #[test]
-fn what_is_typed_on_the_command_line_may_have_a_hash() {
+fn command_line_value_may_contain_a_hash_sign() {
     let assignment = Assignment {
         name: "log.dirs".to_owned(),
         value: "/data #1".to_owned(),
@@ -60,7 +60,7 @@ fn what_is_typed_on_the_command_line_may_have_a_hash() {
 }
 
 #[test]
-fn a_reference_that_was_not_resolved_is_no_secret() {
+fn rejects_unresolved_reference_in_a_secret() {
     for (name, value) in [
         ("delegation.token.secret.key", "${env:KEY}"),
         (
@@ -77,13 +77,13 @@ fn a_reference_that_was_not_resolved_is_no_secret() {
         };
         let said = with("OUT:SASL_PLAINTEXT").unwrap_err().to_string();
         assert!(said.contains("config.providers") && !said.contains(value), "{said}");
-        // A Kafka's file may have such secrets for listeners that are not used here.
+        // A file from Kafka may have such secrets for listeners that are not in use.
         with("OUT:PLAINTEXT").unwrap();
     }
 }
 
 #[test]
-fn a_secret_among_the_arguments_is_warned_of() {
+fn warns_about_secret_on_the_command_line() {
     let assignment = Assignment {
         name: "delegation.token.secret.key".to_owned(),
         value: "Marmalade".to_owned(),
@@ -97,7 +97,7 @@ fn a_secret_among_the_arguments_is_warned_of() {
 }
 
 #[test]
-fn the_time_of_a_mechanisms_logins_is_checked() {
+fn validates_per_mechanism_reauthentication_interval() {
     let name = "listener.name.out.scram-sha-512.connections.max.reauth.ms";
-    assert!(said(name, "1h").contains("3600000"));
+    assert!(error_for(name, "1h").contains("3600000"));
 }

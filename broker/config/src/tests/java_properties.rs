@@ -21,7 +21,7 @@ fn pair(key: &str, value: &str) -> (String, String) {
 }
 
 #[test]
-fn key_and_value_are_parted_by_an_equals_sign_a_colon_or_space() {
+fn separator_is_equals_sign_colon_or_whitespace() {
     for text in [
         "a.b=c d",
         "a.b:c d",
@@ -40,12 +40,12 @@ fn key_and_value_are_parted_by_an_equals_sign_a_colon_or_space() {
 }
 
 #[test]
-fn comments_and_blank_lines_are_passed_over() {
+fn skips_comments_and_blank_lines() {
     assert_eq!(one("# a=b\n  ! c=d\n\n \t \nx=y # z\n"), pair("x", "y # z"));
 }
 
 #[test]
-fn lines_end_as_on_any_system() {
+fn accepts_lf_crlf_and_cr_line_endings() {
     assert_eq!(pairs("a=1\nb=2\r\nc=3\rd=4").len(), 4);
 }
 
@@ -75,7 +75,7 @@ fn bytes_that_are_not_utf_8_are_latin_1() {
 }
 
 #[test]
-fn a_mark_and_utf_16_are_read_as_notepad_and_powershell_save_them() {
+fn decodes_byte_order_mark_and_utf_16() {
     let text = "# é\r\nbroker.rack=ü\r\nnum.partitions=3\r\n";
     let expected = [pair("broker.rack", "ü"), pair("num.partitions", "3")];
     let marked = format!("\u{feff}{text}");
@@ -97,19 +97,19 @@ fn a_mark_and_utf_16_are_read_as_notepad_and_powershell_save_them() {
 }
 
 #[test]
-fn what_is_no_text_is_told() {
+fn rejects_binary_content() {
     let problem = parse(b"a=1\nb=\0\0").unwrap_err();
     assert_eq!(problem.line, 2);
     assert!(problem.to_string().contains("UTF-8"), "{problem}");
 }
 
 #[test]
-fn an_entry_knows_the_line_it_begins_on() {
+fn entries_record_their_first_line_number() {
     let entries = parse(b"\n# c\na=\\\n  b\nc=d").unwrap();
     assert_eq!(entries.iter().map(|entry| entry.line).collect::<Vec<_>>(), [3, 5]);
 }
 
-/// Written as `java.util.Properties.store` writes.
+/// Escapes text as `java.util.Properties.store` does.
 fn escape(text: &str, key: bool) -> String {
     let mut escaped = String::new();
     for (at, c) in text.chars().enumerate() {
@@ -132,17 +132,17 @@ fn escape(text: &str, key: bool) -> String {
 
 proptest! {
     #[test]
-    fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..512)) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..512)) {
         let _ = parse(&bytes);
     }
 
     #[test]
-    fn no_text_of_special_characters_makes_it_panic(text in r"[a\\u0D8\r\n\t #!=:é]{0,200}") {
+    fn special_characters_do_not_panic(text in r"[a\\u0D8\r\n\t #!=:é]{0,200}") {
         let _ = parse(text.as_bytes());
     }
 
     #[test]
-    fn what_java_stores_is_read_back(map in prop::collection::vec((any::<String>(), any::<String>()), 0..8)) {
+    fn java_escaped_properties_round_trip(map in prop::collection::vec((any::<String>(), any::<String>()), 0..8)) {
         let text: String = map.iter().map(|(k, v)| format!("{}={}\n", escape(k, true), escape(v, false))).collect();
         prop_assert_eq!(pairs(&text), map);
     }

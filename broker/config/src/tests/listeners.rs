@@ -1,10 +1,10 @@
-//! Listeners, what they advertise, and whether there are other nodes.
+//! Tests of listeners, advertised addresses and cluster detection.
 
-use super::broker::{SHIPPED, address, assignment};
-use super::{BrokerConfig, Origin, broker, broker_of, in_file, refusal};
+use super::broker::{KAFKA_SAMPLE, address, assignment};
+use super::{BrokerConfig, Origin, broker, broker_of, config_error, in_file};
 use crate::environment;
 
-const TWO: [(&str, &str); 4] = [
+const TWO_LISTENERS: [(&str, &str); 4] = [
     ("listeners", "inside://:9092,OUTSIDE://0.0.0.0:9094,CONTROLLER://:9093"),
     (
         "listener.security.protocol.map",
@@ -16,7 +16,7 @@ const TWO: [(&str, &str); 4] = [
 
 fn two(advertised: &str) -> Vec<(&str, &str)> {
     let advertised = ("advertised.listeners", advertised);
-    TWO.into_iter().chain([advertised]).collect()
+    TWO_LISTENERS.into_iter().chain([advertised]).collect()
 }
 
 /// Each listener, as `NAME LISTEN ADVERTISED`.
@@ -27,8 +27,8 @@ fn listeners(config: &BrokerConfig) -> Vec<String> {
         .collect()
 }
 
-/// What is warned about, but for settings without effect.
-fn doubts(config: &BrokerConfig) -> Vec<String> {
+/// All warnings except those about settings that have no effect.
+fn warnings(config: &BrokerConfig) -> Vec<String> {
     let mut warnings = config.warnings();
     warnings.retain(|warning| !warning.contains(" has no effect: "));
     warnings
@@ -41,9 +41,9 @@ fn each_listener_has_its_own_address() {
         listeners(&config),
         ["INSIDE :9092 broker:9092", "OUTSIDE 0.0.0.0:9094 localhost:9094"]
     );
-    assert_eq!(doubts(&config), Vec::<String>::new());
+    assert_eq!(warnings(&config), Vec::<String>::new());
     assert_eq!(
-        listeners(&broker(&TWO)),
+        listeners(&broker(&TWO_LISTENERS)),
         [
             "INSIDE :9092 host.example:9092",
             "OUTSIDE 0.0.0.0:9094 host.example:9094"
@@ -55,7 +55,7 @@ fn each_listener_has_its_own_address() {
         ("listener.name.outside.ssl.keystore.location", "/k"),
         ("listener.name.outside.plain.sasl.jaas.config", "secret"),
     ];
-    let config = broker(&[&TWO[..], &more].concat());
+    let config = broker(&[&TWO_LISTENERS[..], &more].concat());
     assert_eq!(
         config.listeners.clients.len(),
         2,
@@ -64,24 +64,24 @@ fn each_listener_has_its_own_address() {
 }
 
 #[test]
-fn an_advertised_name_without_a_listener_is_told() {
-    // Nothing is missing: it is only told to nobody.
+fn reports_advertised_entry_without_a_listener() {
+    // Every listener has an address, so the extra entry causes only a warning.
     let config = broker(&two("INSIDE://a:1,OUTSIDE://b:2,OTHER://c:3"));
     assert_eq!(listeners(&config)[1], "OUTSIDE 0.0.0.0:9094 b:2");
-    assert!(doubts(&config)[0].contains("line 5: advertised.listeners has OTHER, which is not in listeners"));
+    assert!(warnings(&config)[0].contains("line 5: advertised.listeners has OTHER, which is not in listeners"));
     // A name that was mistyped.
-    let said = refusal(&two("INSIDE://a:1,OUTSDE://b:2"));
+    let said = config_error(&two("INSIDE://a:1,OUTSDE://b:2"));
     assert!(
         said.contains("has OUTSDE, which is not a listener, and no entry for OUTSIDE"),
         "{said}"
     );
     let config = broker(&two("OUTSIDE://b:2"));
     assert_eq!(listeners(&config)[0], "INSIDE :9092 host.example:9092");
-    assert!(doubts(&config)[0].contains("has no entry for INSIDE"));
-    let config = broker(&[&TWO[..3], &[("inter.broker.listener.name", "INSDE")]].concat());
+    assert!(warnings(&config)[0].contains("has no entry for INSIDE"));
+    let config = broker(&[&TWO_LISTENERS[..3], &[("inter.broker.listener.name", "INSDE")]].concat());
     let said = "inter.broker.listener.name is INSDE, which is not a listener: use one of INSIDE, OUTSIDE";
-    assert!(doubts(&config)[0].contains(said), "{:?}", doubts(&config));
-    // One listener on top of a file for several.
+    assert!(warnings(&config)[0].contains(said), "{:?}", warnings(&config));
+    // `--listen` overrides a file that has several listeners.
     let mut assignments = in_file(&two("INSIDE://a:1,OUTSIDE://b:2"));
     assignments.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
     let config = broker_of(assignments).unwrap();
@@ -91,8 +91,8 @@ fn an_advertised_name_without_a_listener_is_told() {
 }
 
 #[test]
-fn listeners_do_not_take_each_others_name_or_port() {
-    let said = |listeners| refusal(&[("listeners", listeners), TWO[1]]);
+fn rejects_duplicate_listener_names_and_ports() {
+    let said = |listeners| config_error(&[("listeners", listeners), TWO_LISTENERS[1]]);
     assert!(said("INSIDE://:1,inside://:2").contains("has INSIDE twice"));
     assert!(said("INSIDE://0.0.0.0:1,OUTSIDE://h:1").contains("INSIDE and OUTSIDE both listen on port 1"));
     for fits in [
@@ -100,12 +100,12 @@ fn listeners_do_not_take_each_others_name_or_port() {
         "INSIDE://127.0.0.1:1,OUTSIDE://[::1]:1",
         "INSIDE://127.0.0.1:1,OUTSIDE://127.0.0.2:1",
     ] {
-        broker(&[("listeners", fits), TWO[1]]);
+        broker(&[("listeners", fits), TWO_LISTENERS[1]]);
     }
 }
 
 #[test]
-fn a_flag_that_hides_a_promise_of_safety_is_told_with_it() {
+fn warns_if_a_flag_overrides_a_security_setting() {
     let mut assignments = in_file(&[
         ("listeners", "SASL_SSL://:9093"),
         ("authorizer.class.name", "Some"),
@@ -119,7 +119,7 @@ fn a_flag_that_hides_a_promise_of_safety_is_told_with_it() {
         assignments.push(assignment(name, value, origin));
     }
     assert_eq!(
-        doubts(&broker_of(assignments).unwrap()),
+        warnings(&broker_of(assignments).unwrap()),
         [
             "--listen overrides listeners=SASL_SSL://:9093 from server.properties, line 1: connections are neither encrypted nor \
              authenticated",
@@ -127,13 +127,13 @@ fn a_flag_that_hides_a_promise_of_safety_is_told_with_it() {
          clients have full access",
         ]
     );
-    let mut harmless = in_file(&SHIPPED);
+    let mut harmless = in_file(&KAFKA_SAMPLE);
     harmless.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
-    assert_eq!(doubts(&broker_of(harmless).unwrap()), Vec::<String>::new());
+    assert_eq!(warnings(&broker_of(harmless).unwrap()), Vec::<String>::new());
 }
 
 #[test]
-fn kafkas_file_of_one_node_of_several_says_who_the_others_are() {
+fn derives_cluster_membership_from_quorum_settings() {
     let voters = "controller.quorum.voters";
     let of_second = [("node.id", "2"), (voters, "1@a:9093,2@b:9093,3@c:9093")];
     let cluster = broker(&of_second).cluster.expect("there are three");
@@ -151,14 +151,14 @@ fn kafkas_file_of_one_node_of_several_says_who_the_others_are() {
     ];
     let cluster = broker(&with_listener).cluster.expect("there are two");
     assert_eq!((cluster.founders[0].id, cluster.peer_listen), (None, address(":9093")));
-    assert!(refusal(&[(voters, "2@a:9093,3@b:9093")]).contains("weir.peer.listen"));
-    assert!(refusal(&[(voters, "1@a:9093,1@b:9093")]).contains("duplicate node id"));
-    assert_eq!(doubts(&broker(&[(voters, "1@a:9093")])), Vec::<String>::new());
+    assert!(config_error(&[(voters, "2@a:9093,3@b:9093")]).contains("weir.peer.listen"));
+    assert!(config_error(&[(voters, "1@a:9093,1@b:9093")]).contains("duplicate node id"));
+    assert_eq!(warnings(&broker(&[(voters, "1@a:9093")])), Vec::<String>::new());
     for name in ["broker.id", "node.id"] {
         let no_id = [(name, "-1"), ("broker.id.generation.enable", "true")];
-        let doubts = doubts(&broker(&no_id));
+        let found = warnings(&broker(&no_id));
         let said = format!("{name} asks for a generated id, but this node uses id 1: set node.id to change it");
-        assert!(doubts.iter().any(|it| it.ends_with(&said)), "{doubts:?}");
+        assert!(found.iter().any(|it| it.ends_with(&said)), "{found:?}");
     }
     for hint in [
         ("process.roles", "broker"),
@@ -166,16 +166,16 @@ fn kafkas_file_of_one_node_of_several_says_who_the_others_are() {
         ("controller.quorum.auto.join.enable", "true"),
         ("zookeeper.connect", "a:2181,b:2181,c:2181/kafka"),
     ] {
-        let doubts = doubts(&broker(&[hint]));
-        let is_told = doubts.iter().any(|it| it.contains("this broker forms its own cluster"));
-        assert!(is_told, "{doubts:?}");
+        let found = warnings(&broker(&[hint]));
+        let is_told = found.iter().any(|it| it.contains("this broker forms its own cluster"));
+        assert!(is_told, "{found:?}");
     }
 }
 
 #[test]
-fn an_address_for_others_on_a_loopback_listener_is_told() {
-    let doubts_of = |advertised| doubts(&broker(&[("advertised.listeners", advertised)]));
-    let said = doubts_of("PLAINTEXT://kafka1:9092");
+fn warns_if_loopback_listener_advertises_a_remote_address() {
+    let warnings_for = |advertised| warnings(&broker(&[("advertised.listeners", advertised)]));
+    let said = warnings_for("PLAINTEXT://kafka1:9092");
     assert!(
         said[0].ends_with("other hosts cannot reach: set listeners=PLAINTEXT://:9092"),
         "{said:?}"
@@ -185,11 +185,11 @@ fn an_address_for_others_on_a_loopback_listener_is_told() {
         "PLAINTEXT://127.0.0.1:9092",
         "PLAINTEXT://[::1]:9092",
     ] {
-        assert_eq!(doubts_of(own), Vec::<String>::new());
+        assert_eq!(warnings_for(own), Vec::<String>::new());
     }
-    let mut assignments = in_file(&TWO);
+    let mut assignments = in_file(&TWO_LISTENERS);
     assignments.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
-    let hidden = doubts(&broker_of(assignments).unwrap());
+    let hidden = warnings(&broker_of(assignments).unwrap());
     assert!(
         !hidden.iter().any(|it| it.contains("inter.broker.listener.name")),
         "{hidden:?}"
@@ -197,8 +197,8 @@ fn an_address_for_others_on_a_loopback_listener_is_told() {
 }
 
 #[test]
-fn who_brings_kafkas_file_without_listeners_is_told_that_only_this_machine_reaches_the_broker() {
-    let said = |file: &[(&str, &str)]| doubts(&broker(file)).concat();
+fn warns_about_loopback_default_if_kafka_file_has_no_listeners() {
+    let said = |file: &[(&str, &str)]| warnings(&broker(file)).concat();
     let shipped_before_kafka_3 = said(&[("broker.id", "0"), ("zookeeper.connect", "localhost:2181")]);
     assert!(
         shipped_before_kafka_3.contains("server.properties does not set listeners")
@@ -218,14 +218,14 @@ fn who_brings_kafkas_file_without_listeners_is_told_that_only_this_machine_reach
 }
 
 #[test]
-fn a_listener_that_is_written_wrong_is_told_with_the_right_way() {
+fn malformed_listener_error_suggests_a_fix() {
     for (value, advice) in [
         ("\"PLAINTEXT://:9092\"", "remove the quotes"),
         ("PLAINTEXT://:9092 # all", "move the comment to its own line"),
         ("PLAINTEXT://${HOST}:9092", "unresolved ${…} reference"),
     ] {
         for name in ["listeners", "advertised.listeners"] {
-            let said = refusal(&[(name, value)]);
+            let said = config_error(&[(name, value)]);
             assert!(said.contains(advice), "{name}={value}: {said}");
         }
     }
@@ -244,20 +244,20 @@ fn a_listener_that_is_written_wrong_is_told_with_the_right_way() {
         ("process.roles", "broker,controller"),
         ("listeners", "PLAINTEXT://:1,CONTROLLER://:2"),
     ];
-    assert!(refusal(&quorum).contains("set controller.listener.names=CONTROLLER"));
+    assert!(config_error(&quorum).contains("set controller.listener.names=CONTROLLER"));
 }
 
 #[test]
-fn more_replicas_than_brokers_are_told_at_the_start() {
-    let doubts = doubts(&broker(&[("default.replication.factor", "3")]));
+fn warns_if_replication_factor_exceeds_broker_count() {
+    let found = warnings(&broker(&[("default.replication.factor", "3")]));
     assert!(
-        doubts[0].contains("default.replication.factor is 3, but there is only one broker"),
-        "{doubts:?}"
+        found[0].contains("default.replication.factor is 3, but there is only one broker"),
+        "{found:?}"
     );
 }
 
 #[test]
-fn a_listener_is_found_among_those_of_the_quorum() {
+fn separates_client_listeners_from_controller_listeners() {
     let named = [
         ("listeners", "CLIENTS://127.0.0.1:0,quorum://:9093"),
         ("controller.listener.names", "QUORUM"),
@@ -266,9 +266,9 @@ fn a_listener_is_found_among_those_of_the_quorum() {
     let config = broker(&named);
     assert_eq!(config.listeners.first().name, "CLIENTS");
     assert_eq!(config.listeners.first().advertised, address("127.0.0.1:0"));
-    assert!(refusal(&[("listeners", "A://:1")]).contains("add A:PLAINTEXT to listener.security.protocol.map"));
+    assert!(config_error(&[("listeners", "A://:1")]).contains("add A:PLAINTEXT to listener.security.protocol.map"));
     assert!(
-        refusal(&[
+        config_error(&[
             ("listeners", "PLAINTEXT://:1"),
             ("controller.listener.names", "PLAINTEXT")
         ])
@@ -281,12 +281,15 @@ fn a_listener_is_found_among_those_of_the_quorum() {
         "PLAINTEXT://x:70000",
         "PLAINTEXT://a b:1",
     ] {
-        assert!(refusal(&[("listeners", bad)]).contains("NAME://HOST:PORT"), "{bad}");
+        assert!(
+            config_error(&[("listeners", bad)]).contains("NAME://HOST:PORT"),
+            "{bad}"
+        );
     }
 }
 
 #[test]
-fn what_is_advertised_can_be_connected_to() {
+fn never_advertises_a_wildcard_address() {
     for wildcard in ["PLAINTEXT://:7", "PLAINTEXT://0.0.0.0:7", "PLAINTEXT://[::]:7"] {
         assert_eq!(
             broker(&[("listeners", wildcard)]).listeners.first().advertised,
@@ -295,14 +298,14 @@ fn what_is_advertised_can_be_connected_to() {
     }
     let nameless = broker(&[("advertised.listeners", "PLAINTEXT://:7")]);
     assert_eq!(nameless.listeners.first().advertised, address("host.example:7"));
-    let said = refusal(&[("advertised.listeners", "PLAINTEXT://0.0.0.0:7")]);
+    let said = config_error(&[("advertised.listeners", "PLAINTEXT://0.0.0.0:7")]);
     assert!(said.contains("clients cannot connect to 0.0.0.0:7"), "{said}");
     let other_name = [("advertised.listeners", "OUTSIDE://h:7")];
     assert_eq!(broker(&other_name).listeners.first().advertised, address("h:7"));
 }
 
-/// What clients are told where `--listen` and the file of another broker come together.
-fn told(file: &[(&str, &str)], listen: &str) -> (String, Vec<String>) {
+/// The advertised address and its warnings if `--listen` overrides another broker's file.
+fn resolve(file: &[(&str, &str)], listen: &str) -> (String, Vec<String>) {
     let mut assignments = in_file(file);
     let listeners = format!("PLAINTEXT://{listen}");
     assignments.push(assignment("listeners", &listeners, Origin::Flag("--listen")));
@@ -313,9 +316,9 @@ fn told(file: &[(&str, &str)], listen: &str) -> (String, Vec<String>) {
 }
 
 #[test]
-fn beside_another_broker_clients_are_not_sent_to_that_one() {
+fn listen_flag_drops_advertised_address_of_overridden_listener() {
     let advertised = ("advertised.listeners", "PLAINTEXT://kafka:9092");
-    let (address, warnings) = told(&[("listeners", "PLAINTEXT://:9092"), advertised], "127.0.0.1:9099");
+    let (address, warnings) = resolve(&[("listeners", "PLAINTEXT://:9092"), advertised], "127.0.0.1:9099");
     assert_eq!(address, "127.0.0.1:9099");
     assert_eq!(
         warnings,
@@ -324,27 +327,27 @@ fn beside_another_broker_clients_are_not_sent_to_that_one() {
          instead, and that address is advertised. Set --advertise (or advertised.listeners) to advertise another"
         ]
     );
-    assert_eq!(told(&SHIPPED, "127.0.0.1:9099").0, "127.0.0.1:9099");
-    // Kafka's default port, and another name of the listener.
-    assert_eq!(told(&[advertised], ":9099").0, "host.example:9099");
+    assert_eq!(resolve(&KAFKA_SAMPLE, "127.0.0.1:9099").0, "127.0.0.1:9099");
+    // Also with Kafka's default port, and with a different listener name.
+    assert_eq!(resolve(&[advertised], ":9099").0, "host.example:9099");
     let outside = [
         ("listeners", "OUTSIDE://:7"),
         ("advertised.listeners", "outside://kafka:7"),
     ];
-    assert_eq!(told(&outside, ":9099").0, "host.example:9099");
+    assert_eq!(resolve(&outside, ":9099").0, "host.example:9099");
 }
 
 #[test]
-fn an_advertised_port_of_its_own_leads_to_any_listener() {
+fn listen_flag_keeps_advertised_address_with_a_mapped_port() {
     let listeners = ("listeners", "PLAINTEXT://:9092");
     let mapped = ("advertised.listeners", "PLAINTEXT://balancer:443");
     for (file, listen, address) in [
         (&[listeners, mapped][..], ":9099", "balancer:443"),
         (&[mapped], ":9099", "balancer:443"),
-        // The same port as before: only where it listens is another.
-        (&SHIPPED, "127.0.0.1:9092", "localhost:9092"),
+        // The port is unchanged; only the bind host differs.
+        (&KAFKA_SAMPLE, "127.0.0.1:9092", "localhost:9092"),
     ] {
-        assert_eq!(told(file, listen), (address.to_owned(), Vec::new()), "{file:?}");
+        assert_eq!(resolve(file, listen), (address.to_owned(), Vec::new()), "{file:?}");
     }
     // A container with a published port.
     let variable = (
@@ -358,7 +361,7 @@ fn an_advertised_port_of_its_own_leads_to_any_listener() {
 }
 
 #[test]
-fn free_ports_by_default_are_not_those_that_a_file_advertises() {
+fn ephemeral_preset_ignores_advertised_address_from_file() {
     let mut assignments = in_file(&[("advertised.listeners", "PLAINTEXT://kafka:9092")]);
     let preset = Origin::Preset("--ephemeral");
     assignments.push(assignment("listeners", "PLAINTEXT://127.0.0.1:0", preset));
@@ -367,8 +370,8 @@ fn free_ports_by_default_are_not_those_that_a_file_advertises() {
 }
 
 #[test]
-fn a_free_port_on_top_of_a_file_drops_the_files_advertised_port() {
-    let mut assignments = in_file(&SHIPPED);
+fn listening_on_port_zero_drops_advertised_address_from_file() {
+    let mut assignments = in_file(&KAFKA_SAMPLE);
     assignments.push(assignment(
         "listeners",
         "PLAINTEXT://127.0.0.1:0",
@@ -394,7 +397,7 @@ fn a_free_port_on_top_of_a_file_drops_the_files_advertised_port() {
 }
 
 #[test]
-fn a_listener_has_its_protocol_and_its_own_settings_over_those_of_all() {
+fn per_listener_security_settings_override_broker_wide_settings() {
     let config = broker(&[
         ("listeners", "A://:1,SSL://:2"),
         ("listener.security.protocol.map", "a:sasl_ssl"),
@@ -414,7 +417,7 @@ fn a_listener_has_its_protocol_and_its_own_settings_over_those_of_all() {
         [a, ssl].map(|it| it.security.get("plain.sasl.jaas.config")),
         [Some("secret"), None]
     );
-    let own_principals = refusal(&[("listeners", "SSL://:2"), ("principal.builder.class", "Own")]);
+    let own_principals = config_error(&[("listeners", "SSL://:2"), ("principal.builder.class", "Own")]);
     assert!(
         own_principals.contains("ssl.principal.mapping.rules"),
         "{own_principals}"
@@ -422,7 +425,7 @@ fn a_listener_has_its_protocol_and_its_own_settings_over_those_of_all() {
 }
 
 #[test]
-fn the_admin_listener_is_no_more_open_than_the_others() {
+fn admin_listener_inherits_security_from_client_listeners() {
     let of = |listeners, admin, name| {
         let settings = [
             ("listeners", listeners),
@@ -437,5 +440,5 @@ fn the_admin_listener_is_no_more_open_than_the_others() {
     assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", ""), "");
     assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", "sasl_ssl"), "SASL_SSL");
     assert_eq!(of("SASL_SSL://:1", "0.0.0.0:2", "none"), "");
-    assert!(refusal(&[("weir.admin.listener.name", "X")]).contains("use one of PLAINTEXT, or none"));
+    assert!(config_error(&[("weir.admin.listener.name", "X")]).contains("use one of PLAINTEXT, or none"));
 }

@@ -1,4 +1,4 @@
-//! Tests of the configuration, by its parts.
+//! Configuration tests and their shared helpers.
 
 mod broker;
 mod describe;
@@ -30,18 +30,18 @@ fn broker_of(assignments: Vec<Assignment>) -> Result<BrokerConfig, ConfigError> 
     BrokerConfig::new(Settings::new(assignments)?, "host.example")
 }
 
-/// A start with these assignments, which tells all that is wrong.
+/// Builds the configuration as at startup, collecting all errors.
 pub(super) fn start(assignments: Vec<Assignment>) -> Result<BrokerConfig, Problems> {
     BrokerConfig::at_start(assignments, Vec::new(), "host.example")
 }
 
-/// A broker with these lines in its file.
+/// The configuration from a file with these properties.
 pub(crate) fn broker(pairs: &[(&str, &str)]) -> BrokerConfig {
     broker_of(in_file(pairs)).unwrap()
 }
 
-/// The sentence with which a broker with these lines does not start.
-fn refusal(pairs: &[(&str, &str)]) -> String {
+/// The error message for a file with these properties.
+fn config_error(pairs: &[(&str, &str)]) -> String {
     broker_of(in_file(pairs)).unwrap_err().to_string()
 }
 

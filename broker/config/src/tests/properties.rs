@@ -6,11 +6,11 @@ use crate::properties::{
 };
 use crate::topic::SYNONYMS;
 
-/// What a broker of Kafka 4.4 reports of itself, a topic, a group and client metrics.
+/// The properties that Kafka 4.4 reports for a broker, a topic, a group and client metrics.
 const REPORTED: &str = include_str!("../testdata/kafka-4.4-reported.tsv");
 
-/// Weir's own defaults: it runs with no configuration, in `./data`, for this machine alone, and bounds what it holds.
-/// It writes dead letters to any topic, as it did before Kafka had them.
+/// Defaults that differ from Kafka's: Weir runs without configuration, in `./data`, on loopback and with bounded
+/// memory. It allows any dead letter topic, as it did before Kafka had the feature.
 const OWN_DEFAULTS: [(&str, &str); 6] = [
     ("errors.deadletterqueue.group.enable", "true"),
     ("errors.deadletterqueue.topic.name.prefix", ""),
@@ -49,7 +49,7 @@ fn all() -> impl Iterator<Item = &'static Property> {
 }
 
 #[test]
-fn every_property_that_kafka_reports_is_in_the_table_as_kafka_has_it() {
+fn property_table_matches_kafkas_types_and_defaults() {
     let mut rows = 0;
     for (section, row) in reported() {
         let [name, kind, default, update, synonyms] = row[..] else {
@@ -86,7 +86,7 @@ fn every_property_that_kafka_reports_is_in_the_table_as_kafka_has_it() {
 }
 
 #[test]
-fn the_table_reports_nothing_that_kafka_does_not_but_weirs_own() {
+fn reports_only_kafka_and_weir_specific_properties() {
     let kafka: BTreeSet<_> = reported().map(|(section, row)| (section, row[0])).collect();
     let sections = [
         ("BROKER", broker_properties().collect::<Vec<_>>()),
@@ -99,7 +99,7 @@ fn the_table_reports_nothing_that_kafka_does_not_but_weirs_own() {
             let own = ["weir.", "write.caching", "kv."]
                 .iter()
                 .any(|prefix| property.name.starts_with(prefix));
-            // A group's setting is internal if the broker's is.
+            // A group property is internal if its broker synonym is.
             let of_broker = properties::broker_property(&format!("group.{}", property.name));
             let is_internal = section == "GROUP" && of_broker.is_some_and(|it| !it.is_reported());
             assert_ne!(
@@ -113,7 +113,7 @@ fn the_table_reports_nothing_that_kafka_does_not_but_weirs_own() {
 }
 
 #[test]
-fn every_default_passes_its_own_check_and_is_written_back_as_it_stands() {
+fn every_default_is_valid_and_round_trips() {
     for property in all() {
         let Some(default) = property.default else { continue };
         assert_eq!(property.default_value().to_string(), default, "{}", property.name);
@@ -127,7 +127,7 @@ fn every_default_passes_its_own_check_and_is_written_back_as_it_stands() {
 }
 
 #[test]
-fn every_check_fits_the_type_of_its_property() {
+fn every_validator_matches_its_property_type() {
     for property in all() {
         let number = matches!(
             property.kind,
@@ -147,7 +147,7 @@ fn every_check_fits_the_type_of_its_property() {
 }
 
 #[test]
-fn every_served_property_is_documented() {
+fn every_supported_property_is_documented() {
     for property in all() {
         assert!(
             property.documentation().ends_with('.'),
@@ -164,7 +164,7 @@ fn every_served_property_is_documented() {
 }
 
 #[test]
-fn synonyms_name_properties_of_topic_and_broker_of_one_type() {
+fn topic_and_broker_synonyms_have_matching_types_and_units() {
     for (topic, brokers) in SYNONYMS {
         let topic = properties::topic_property(topic).unwrap();
         for broker in *brokers {
@@ -182,7 +182,7 @@ fn synonyms_name_properties_of_topic_and_broker_of_one_type() {
 }
 
 #[test]
-fn prefixed_names_are_known_by_what_stands_behind_the_prefix() {
+fn resolves_listener_and_plugin_prefixed_names() {
     let of_listener = |name: &str| match find_broker_name(name) {
         Some(BrokerName::OfListener(property)) => Some(property.name),
         _ => None,
@@ -213,7 +213,7 @@ fn prefixed_names_are_known_by_what_stands_behind_the_prefix() {
 }
 
 #[test]
-fn the_nearest_name_is_what_was_most_likely_meant() {
+fn suggests_the_closest_property_name() {
     assert_eq!(nearest_broker_name("log.segment.byte"), "log.segment.bytes");
     assert_eq!(nearest_broker_name("advertised.listener"), "advertised.listeners");
     assert_eq!(nearest_broker_name("write.cache"), "write.caching");

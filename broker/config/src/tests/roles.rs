@@ -2,7 +2,7 @@
 
 use node::metadata::image::Roles;
 
-use super::{broker, refusal};
+use super::{broker, config_error};
 use crate::HostPort;
 
 const VOTERS: &str = "controller.quorum.voters";
@@ -23,8 +23,8 @@ fn a_controller_has_only_the_controller_listener() {
         assert_eq!(config.cluster.unwrap().peer_listen, address(":9093"));
     }
     let with_clients = file((VOTERS, "1@a:9093"), "PLAINTEXT://:9092,CONTROLLER://:9093");
-    assert!(refusal(&with_clients).contains("remove PLAINTEXT"));
-    assert!(refusal(&file((VOTERS, ""), "CONTROLLER://:9093")).contains(VOTERS));
+    assert!(config_error(&with_clients).contains("remove PLAINTEXT"));
+    assert!(config_error(&file((VOTERS, ""), "CONTROLLER://:9093")).contains(VOTERS));
 }
 
 #[test]

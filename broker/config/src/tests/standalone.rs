@@ -1,11 +1,11 @@
-//! Which settings keep a new broker from starting alone.
+//! Tests which settings prevent a new broker from starting standalone.
 
 use super::broker;
 
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
-/// On the machine `here`, at 10.0.0.2.
-fn refusal(file: &[(&str, &str)]) -> Option<String> {
+/// The startup error on a host named `here` with the address 10.0.0.2.
+fn startup_error(file: &[(&str, &str)]) -> Option<String> {
     let local = |host: &str| match host {
         "localhost" | "127.0.0.1" => vec![[127, 0, 0, 1].into()],
         "127.0.0.2" => vec![[127, 0, 0, 2].into()],
@@ -17,7 +17,7 @@ fn refusal(file: &[(&str, &str)]) -> Option<String> {
 
 fn with_bootstrap(node_id: &str, server: &str, controller: &str) -> Option<String> {
     let listeners = format!("PLAINTEXT://:9092,CONTROLLER://{controller}");
-    refusal(&[
+    startup_error(&[
         ("node.id", node_id),
         (BOOTSTRAP, server),
         ("controller.listener.names", "CONTROLLER"),
@@ -44,11 +44,11 @@ fn a_node_that_is_its_own_bootstrap_server_starts() {
         (BOOTSTRAP, "kafka:9093"),
         ("advertised.listeners", "PLAINTEXT://kafka:9092"),
     ];
-    assert_eq!(refusal(&behind_a_service), None);
+    assert_eq!(startup_error(&behind_a_service), None);
 }
 
 #[test]
-fn a_node_whose_only_bootstrap_server_is_another_one_is_refused() {
+fn rejects_standalone_start_if_bootstrap_server_is_another_node() {
     for (node_id, server, controller) in [
         ("2", "elsewhere:9093", ":9093"),
         ("1", "elsewhere:9093", ":9093"),
@@ -58,26 +58,26 @@ fn a_node_whose_only_bootstrap_server_is_another_one_is_refused() {
         let refusal = with_bootstrap(node_id, server, controller).unwrap_or_default();
         assert!(refusal.contains("list of all brokers"), "{server} {controller}");
     }
-    assert!(refusal(&[("node.id", "2"), (BOOTSTRAP, "localhost:9093")]).is_some());
-    assert!(refusal(&[("node.id", "2"), ("controller.quorum.voters", "1@a:9093")]).is_some());
-    assert_eq!(refusal(&[("node.id", "2"), (BOOTSTRAP, "")]), None);
-    assert_eq!(refusal(&[("controller.quorum.voters", "1@a:9093")]), None);
+    assert!(startup_error(&[("node.id", "2"), (BOOTSTRAP, "localhost:9093")]).is_some());
+    assert!(startup_error(&[("node.id", "2"), ("controller.quorum.voters", "1@a:9093")]).is_some());
+    assert_eq!(startup_error(&[("node.id", "2"), (BOOTSTRAP, "")]), None);
+    assert_eq!(startup_error(&[("controller.quorum.voters", "1@a:9093")]), None);
 }
 
 #[test]
-fn zookeeper_is_refused_with_signs_of_other_brokers() {
+fn rejects_zookeeper_config_that_suggests_multiple_brokers() {
     let zookeeper = ("zookeeper.connect", "zk:2181");
-    assert_eq!(refusal(&[zookeeper, ("broker.id", "0")]), None);
-    assert_eq!(refusal(&[zookeeper, ("broker.id", "1")]), None);
-    assert_eq!(refusal(&[("zookeeper.connect", ""), ("broker.id", "2")]), None);
+    assert_eq!(startup_error(&[zookeeper, ("broker.id", "0")]), None);
+    assert_eq!(startup_error(&[zookeeper, ("broker.id", "1")]), None);
+    assert_eq!(startup_error(&[("zookeeper.connect", ""), ("broker.id", "2")]), None);
     let voters = ("controller.quorum.voters", "1@a:9093,2@b:9093");
-    assert_eq!(refusal(&[zookeeper, voters, ("broker.id", "2")]), None);
+    assert_eq!(startup_error(&[zookeeper, voters, ("broker.id", "2")]), None);
     for sign in [
         ("broker.id", "2"),
         ("default.replication.factor", "3"),
         ("min.insync.replicas", "2"),
     ] {
-        assert!(refusal(&[zookeeper, sign]).is_some(), "{sign:?}");
+        assert!(startup_error(&[zookeeper, sign]).is_some(), "{sign:?}");
     }
-    assert!(refusal(&[("zookeeper.connect", "a:2181,b:2181")]).is_some());
+    assert!(startup_error(&[("zookeeper.connect", "a:2181,b:2181")]).is_some());
 }

@@ -9,7 +9,7 @@ fn topic(of_broker: &[(&str, &str)], of_topic: &[(&str, &str)]) -> TopicConfig {
 }
 
 #[test]
-fn without_overrides_kafkas_defaults_hold() {
+fn topic_defaults_match_kafka() {
     let config = topic(&[], &[]);
     assert_eq!(
         config.cleanup_policy,
@@ -33,7 +33,7 @@ fn without_overrides_kafkas_defaults_hold() {
 }
 
 #[test]
-fn the_table_gives_topics_the_same_defaults_as_the_broker() {
+fn topic_defaults_equal_inherited_broker_defaults() {
     let broker = broker(&[]);
     for property in topic_properties() {
         let none = overrides(&[]);
@@ -52,7 +52,7 @@ fn the_table_gives_topics_the_same_defaults_as_the_broker() {
 }
 
 #[test]
-fn of_hours_minutes_and_milliseconds_the_finest_holds() {
+fn milliseconds_take_precedence_over_minutes_and_hours() {
     let hours = ("log.retention.hours", "1");
     let minutes = ("log.retention.minutes", "2");
     let millis = ("log.retention.ms", "3");
@@ -82,7 +82,7 @@ fn of_hours_minutes_and_milliseconds_the_finest_holds() {
 }
 
 #[test]
-fn overrides_win_over_the_broker() {
+fn topic_overrides_take_precedence_over_broker_settings() {
     let config = topic(
         &[
             ("message.max.bytes", "10"),
@@ -112,7 +112,7 @@ fn overrides_win_over_the_broker() {
 }
 
 #[test]
-fn the_brokers_own_topics_take_write_caching_only_when_it_is_set_on_them() {
+fn internal_topics_do_not_inherit_write_caching() {
     let broker = broker(&[("write.caching", "true")]);
     let caching = |of_topic: &[(&str, &str)], kind| broker.topic(&overrides(of_topic), kind).write_caching;
     assert!(caching(&[], TopicKind::User));
@@ -181,7 +181,7 @@ fn overrides_are_checked_as_kafka_checks_them() {
 }
 
 #[test]
-fn the_compaction_lags_must_fit_also_against_the_brokers() {
+fn min_compaction_lag_must_not_exceed_inherited_max_lag() {
     let broker = broker(&[("log.cleaner.max.compaction.lag.ms", "100")]);
     let error = validate(broker.settings(), &overrides(&[("min.compaction.lag.ms", "101")])).unwrap_err();
     assert_eq!(
@@ -193,13 +193,13 @@ fn the_compaction_lags_must_fit_also_against_the_brokers() {
 }
 
 #[test]
-fn an_unknown_override_names_the_nearest() {
+fn unknown_override_suggests_the_closest_name() {
     let error = validate(broker(&[]).settings(), &overrides(&[("retention.msec", "1")])).unwrap_err();
     assert!(error.to_string().ends_with("did you mean retention.ms?"), "{error}");
 }
 
 #[test]
-fn stored_overrides_that_no_longer_pass_count_as_not_set() {
+fn ignores_invalid_stored_overrides() {
     let stale = [
         ("retention.ms", "soon"),
         ("gone", "1"),
@@ -215,7 +215,7 @@ fn stored_overrides_that_no_longer_pass_count_as_not_set() {
 
 proptest! {
     #[test]
-    fn no_override_makes_it_panic(index in any::<prop::sample::Index>(), value in prop_oneof![r"\PC{0,20}".boxed(), any::<i64>().prop_map(|n| n.to_string()).boxed()]) {
+    fn arbitrary_overrides_do_not_panic(index in any::<prop::sample::Index>(), value in prop_oneof![r"\PC{0,20}".boxed(), any::<i64>().prop_map(|n| n.to_string()).boxed()]) {
         let names: Vec<_> = topic_properties().map(|property| property.name).collect();
         let pair = [(names[index.index(names.len())], value.as_str())];
         let broker = broker(&[]);

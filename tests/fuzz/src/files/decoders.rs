@@ -1,4 +1,4 @@
-//! One file's reader alone.
+//! Fuzzes individual file decoders.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,19 +31,19 @@ pub(super) fn run(choices: &mut Choices<'_>) {
     }
 }
 
-/// A sound file of this kind, damaged; or what the input is.
-fn content(choices: &mut Choices<'_>, is_it: impl Fn(&str) -> bool) -> Vec<u8> {
+/// A mutated copy of a valid file whose name matches, or the raw input.
+fn content(choices: &mut Choices<'_>, matches: impl Fn(&str) -> bool) -> Vec<u8> {
     if choices.percent(25) {
         return choices.rest().to_vec();
     }
     let name = |file: &&File| {
         let name = file.0.file_name().and_then(|name| name.to_str());
-        name.is_some_and(&is_it) && !file.1.is_empty()
+        name.is_some_and(&matches) && !file.1.is_empty()
     };
     let files: Vec<&File> = STOPPED.iter().chain(KILLED.iter()).filter(name).collect();
     let mut bytes = match files.is_empty() {
         true => Vec::new(),
-        false => choices.one(&files).1.clone(),
+        false => choices.pick(&files).1.clone(),
     };
     mutate(choices, &mut bytes, 4);
     bytes
@@ -65,15 +65,15 @@ fn snapshot(choices: &mut Choices<'_>) {
 
 fn offset_index(choices: &mut Choices<'_>) {
     let bytes = content(choices, |name| name.ends_with(".index"));
-    let base = choices.one(&[0, 0, 10, i64::MAX - 5, -1]);
-    let size = choices.one(&[0, 100, 700, 1 << 31]);
+    let base = choices.pick(&[0, 0, 10, i64::MAX - 5, -1]);
+    let size = choices.pick(&[0, 100, 700, 1 << 31]);
     let Ok(view) = OffsetIndexView::new(base, &bytes) else {
         return;
     };
     if view.sanity_check(size).is_err() {
         return;
     }
-    let offset = choices.one(&EDGES);
+    let offset = choices.pick(&EDGES);
     assert!(u64::from(view.lookup(offset)) <= size);
     assert!(
         view.entry_at_or_before(offset)
@@ -86,15 +86,15 @@ fn offset_index(choices: &mut Choices<'_>) {
 
 fn time_index(choices: &mut Choices<'_>) {
     let bytes = content(choices, |name| name.ends_with(".timeindex"));
-    let base = choices.one(&[0, 0, 10, i64::MAX - 5, -1]);
-    let next = choices.one(&[0, 100, 700, i64::MAX]);
+    let base = choices.pick(&[0, 0, 10, i64::MAX - 5, -1]);
+    let next = choices.pick(&[0, 100, 700, i64::MAX]);
     let Ok(view) = TimeIndexView::new(base, &bytes) else {
         return;
     };
     if view.sanity_check(next).is_err() {
         return;
     }
-    let timestamp = choices.one(&EDGES);
+    let timestamp = choices.pick(&EDGES);
     assert!(view.lookup(timestamp) <= next.max(base));
     assert!(
         view.entry_at_or_before(timestamp)
@@ -111,22 +111,22 @@ fn leader_epochs(choices: &mut Choices<'_>) {
         Ok(mut epochs) => {
             let again = LeaderEpochs::decode(&epochs.encode()).expect("what was written reads");
             assert_eq!(again.entries(), epochs.entries());
-            let offset = choices.one(&EDGES);
-            epochs.end_offset_for(choices.one(&EDGES) as i32, offset);
+            let offset = choices.pick(&EDGES);
+            epochs.end_offset_for(choices.pick(&EDGES) as i32, offset);
             epochs.epoch_for_offset(offset);
             epochs.truncate_from_start(offset);
-            epochs.truncate_from_end(choices.one(&EDGES));
+            epochs.truncate_from_end(choices.pick(&EDGES));
         }
     }
 }
 
-/// A `server.properties`.
+/// Fuzzes `server.properties` parsing and validation.
 fn settings(choices: &mut Choices<'_>) {
     let mut bytes = Vec::new();
     if choices.percent(80) {
         let known: Vec<&str> = properties::broker_properties().map(|property| property.name).collect();
         for _ in 0..choices.below(6) {
-            let value = choices.one(&[
+            let value = choices.pick(&[
                 "1",
                 "-1",
                 "true",
@@ -137,7 +137,7 @@ fn settings(choices: &mut Choices<'_>) {
                 "compact",
                 "9223372036854775807",
             ]);
-            bytes.extend(format!("{}={value}\n", choices.one(&known)).into_bytes());
+            bytes.extend(format!("{}={value}\n", choices.pick(&known)).into_bytes());
         }
         mutate(choices, &mut bytes, 3);
     }
@@ -160,12 +160,12 @@ fn settings(choices: &mut Choices<'_>) {
     }
 }
 
-/// A record of the cluster's metadata: the sound ones are in the log's batches.
+/// Fuzzes the metadata record decoder. Valid records are covered by the metadata log's batches.
 fn metadata_record(choices: &mut Choices<'_>) {
     let bytes = match choices.percent(30) {
         true => choices.rest().to_vec(),
         false => {
-            let key = choices.one(&[2, 3, 4, 9, 12, 15, 27]);
+            let key = choices.pick(&[2, 3, 4, 9, 12, 15, 27]);
             let mut bytes = vec![1, key, choices.byte() & 3];
             let name = choices.bytes(10);
             bytes.push(name.len() as u8 + 1);

@@ -1,15 +1,15 @@
-//! Makes lengths and checksums what they should be, so that damage gets behind them.
+//! Recomputes lengths and checksums, so that mutations get past those checks.
 
 use std::path::Path;
 
 use storage::record_batch::BatchHeader;
 
-/// Of a journal file: its header, and what stands before the records of a write.
+/// The size of a journal file's header.
 const JOURNAL_HEADER: usize = 24;
-const JOURNAL_HEAD: usize = 24;
+const JOURNAL_WRITE_HEADER: usize = 24;
 
-/// Mends a file of the kind that its name says.
-pub(super) fn mend(path: &Path, bytes: &mut [u8]) {
+/// Fixes a file's checksums according to its extension.
+pub(super) fn fix_checksums(path: &Path, bytes: &mut [u8]) {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("log") => batches(bytes),
         Some("snapshot") => snapshot(bytes),
@@ -29,14 +29,14 @@ fn batches(bytes: &mut [u8]) {
     }
 }
 
-/// Version, then the CRC of what follows it.
+/// A producer snapshot starts with a version and the CRC of the remaining bytes.
 pub(super) fn snapshot(bytes: &mut [u8]) {
     if let Some((head, covered)) = bytes.split_at_mut_checked(6) {
         head[2..].copy_from_slice(&crc32c::crc32c(covered).to_be_bytes());
     }
 }
 
-/// The layout is on the module page of `storage::journal`.
+/// The format is documented in `storage::journal`.
 pub(super) fn journal(bytes: &mut [u8]) {
     if bytes.len() < JOURNAL_HEADER {
         return;
@@ -45,7 +45,7 @@ pub(super) fn journal(bytes: &mut [u8]) {
     bytes[20..24].copy_from_slice(&crc.to_be_bytes());
     let generation = crc32c::crc32c(&bytes[12..20]);
     let mut at = JOURNAL_HEADER;
-    while at + JOURNAL_HEAD <= bytes.len() {
+    while at + JOURNAL_WRITE_HEADER <= bytes.len() {
         let position = (at as u64).to_be_bytes();
         let rest = &mut bytes[at..];
         let length = u32::from_be_bytes([rest[0], rest[1], rest[2], rest[3]]) as usize;

@@ -1,8 +1,8 @@
-//! Every file that is read when a broker starts.
+//! Fuzzes every file that a broker reads at startup.
 //!
-//! Either one file's reader alone, or a whole data directory in which some files were damaged, cut, removed or made up, and
-//! the node that starts on it. Checked: it starts, or says why not; what it serves can be read; offsets follow each other;
-//! the verification of a stopped broker's files ends; once it was stopped in order it starts again.
+//! An input either runs one file's decoder, or starts a node on a data directory with corrupt, truncated, missing or
+//! stray files. Checks that the node starts or reports why not, that its data is readable, that offline verification
+//! terminates, and that it restarts after a graceful stop.
 
 mod decoders;
 mod mend;

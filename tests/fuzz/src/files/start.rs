@@ -1,4 +1,4 @@
-//! A whole data directory.
+//! Fuzzes node startup on a corrupt data directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use storage::log::{LogFiles, verify};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
-use super::mend::mend;
+use super::mend::fix_checksums;
 use super::template::{File, KILLED, STOPPED, disk_of};
 use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};
 use crate::node::{self, DATA_DIR, FuzzClock};
 
-/// Names of files that may turn up in a partition's directory, or in the data directory.
+/// Names for stray files in a partition directory or the data directory.
 const NAMES: [&str; 12] = [
     "damage",
     "00000000000000000005.log",
@@ -33,24 +33,24 @@ const NAMES: [&str; 12] = [
     "00000000000000000002.journal",
 ];
 
-const NOTES: [&str; 3] = [
+const CORRUPTION_MARKERS: [&str; 3] = [
     "segment=00000000000000000000.log\nposition=0\noffset=0\nreason=x\n",
     "segment=00000000000000000000.log\nposition=100\noffset=1\nreason=x\n",
     "segment=00000000000000000000.log\nposition=18446744073709551615\noffset=-9223372036854775808\nreason=\n",
 ];
 
 pub(super) fn run(choices: &mut Choices<'_>) {
-    let mut files = choices.one(&[&STOPPED, &KILLED]).to_vec();
+    let mut files = choices.pick(&[&STOPPED, &KILLED]).to_vec();
     for _ in 0..=choices.below(3) {
-        damage(choices, &mut files);
+        corrupt_files(choices, &mut files);
     }
-    // Of another seed, the machine was started since.
-    let disk = disk_of(&files, choices.one(&[1, 1, 2]));
+    // A different disk seed simulates a reboot since the files were written.
+    let disk = disk_of(&files, choices.pick(&[1, 1, 2]));
     let clock = Arc::new(FuzzClock::default());
     let config = node::config();
     let node = match node::open(&disk, &clock, &config) {
         Ok(node) => node,
-        Err(error) => return assert_tells(&error.to_string()),
+        Err(error) => return assert_names_source(&error.to_string()),
     };
     let coordinators = Arc::new(Coordinators::new(
         &node,
@@ -60,7 +60,7 @@ pub(super) fn run(choices: &mut Choices<'_>) {
     node.set_observer(coordinators.clone());
     let topics = node.topics().load_full();
     for partition in topics.partitions() {
-        look(choices, &node, partition);
+        read_and_append(choices, &node, partition);
     }
     coordinators.stop();
     node.flusher().stop();
@@ -75,20 +75,20 @@ pub(super) fn run(choices: &mut Choices<'_>) {
     }
 }
 
-/// Whether a reason names what it is about: a file or directory, or an offset of the metadata.
-fn assert_tells(reason: &str) {
+/// Asserts that an error message names a path or the metadata log.
+fn assert_names_source(reason: &str) {
     assert!(reason.contains(DATA_DIR) || reason.contains("metadata"), "{reason}");
 }
 
-fn damage(choices: &mut Choices<'_>, files: &mut Vec<File>) {
+fn corrupt_files(choices: &mut Choices<'_>, files: &mut Vec<File>) {
     if files.is_empty() {
         return;
     }
-    let place = choices.below(files.len());
-    let (path, content) = &mut files[place];
+    let index = choices.below(files.len());
+    let (path, content) = &mut files[index];
     match choices.below(12) {
         0 => {
-            files.remove(place);
+            files.remove(index);
         }
         1 => *content = choices.bytes(200),
         2 => content.clear(),
@@ -97,40 +97,40 @@ fn damage(choices: &mut Choices<'_>, files: &mut Vec<File>) {
             content.extend(more);
         }
         4 => {
-            let path = path.with_file_name(choices.one(&NAMES));
-            files.push((path, made_up(choices)));
+            let path = path.with_file_name(choices.pick(&NAMES));
+            files.push((path, stray_content(choices)));
         }
         5 => {
             let dirs = ["t0-7", "t9-0", "x", "t1-0.x-delete", "__consumer_offsets-5", "a-b-c-1"];
             let path = PathBuf::from(DATA_DIR)
-                .join(choices.one(&dirs))
-                .join(choices.one(&NAMES));
-            files.push((path, made_up(choices)));
+                .join(choices.pick(&dirs))
+                .join(choices.pick(&NAMES));
+            files.push((path, stray_content(choices)));
         }
         6 => {
             let other = choices.below(files.len());
             let stolen = files[other].1.clone();
-            files[place].1 = stolen;
+            files[index].1 = stolen;
         }
         _ => {
             mutate(choices, content, 4);
             if choices.percent(70) {
-                mend(path, content);
+                fix_checksums(path, content);
             }
         }
     }
 }
 
-fn made_up(choices: &mut Choices<'_>) -> Vec<u8> {
+fn stray_content(choices: &mut Choices<'_>) -> Vec<u8> {
     match choices.below(4) {
         0 => Vec::new(),
         1 => choices.bytes(60),
-        _ => choices.one(&NOTES).into(),
+        _ => choices.pick(&CORRUPTION_MARKERS).into(),
     }
 }
 
 /// Reads a partition as consumers do, and appends to it.
-fn look(choices: &mut Choices<'_>, node: &Arc<Node>, partition: &Arc<Partition>) {
+fn read_and_append(choices: &mut Choices<'_>, node: &Arc<Node>, partition: &Arc<Partition>) {
     let reader = partition.reader();
     let limit = reader.high_watermark();
     let mut next = reader.start_offset();
@@ -149,7 +149,7 @@ fn look(choices: &mut Choices<'_>, node: &Arc<Node>, partition: &Arc<Partition>)
         {
             left = &left[header.size()..];
             if header.next_offset() <= next {
-                // A batch that begins below is there whole.
+                // Reads return whole batches, which may start below the requested offset.
                 continue;
             }
             next = header.next_offset();
@@ -158,10 +158,10 @@ fn look(choices: &mut Choices<'_>, node: &Arc<Node>, partition: &Arc<Partition>)
             break;
         }
     }
-    let timestamp = choices.one(&EDGES);
+    let timestamp = choices.pick(&EDGES);
     let _ = reader.offset_for_timestamp(timestamp, limit, 1 << 20);
     let _ = reader.max_timestamp(limit, 1 << 20);
-    reader.end_offset_for_epoch(choices.one(&EDGES) as i32);
+    reader.end_offset_for_epoch(choices.pick(&EDGES) as i32);
     let mut batch = BatchBuilder::new(Codec::None);
     let bytes = batch.push(node.clock().wall_ms(), Some(b"k"), None, &[]).build();
     let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
@@ -178,7 +178,7 @@ fn verify_all(disk: &SimulatedDisk) {
     for entry in entries.iter().filter(|entry| entry.is_dir && entry.name != "journal") {
         let files = LogFiles::new(Arc::new(disk.clone()), Path::new(DATA_DIR).join(&entry.name));
         if let Err(error) = verify::verify(&files) {
-            assert_tells(&error.to_string());
+            assert_names_source(&error.to_string());
         }
     }
 }

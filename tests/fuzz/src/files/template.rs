@@ -1,4 +1,4 @@
-//! Data directories as brokers leave them.
+//! Valid data directories, as the starting point for mutations.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -12,12 +12,12 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use crate::node::DATA_DIR;
 use crate::requests::World;
 
-/// A file, and what is in it.
+/// A file's path and contents.
 pub(super) type File = (PathBuf, Vec<u8>);
 
-/// The files of one that was stopped in order.
+/// The files of a broker that was stopped gracefully.
 pub(super) static STOPPED: LazyLock<Vec<File>> = LazyLock::new(|| files(true));
-/// The files of one that was killed.
+/// The files of a broker that was killed.
 pub(super) static KILLED: LazyLock<Vec<File>> = LazyLock::new(|| files(false));
 
 fn files(is_stopped: bool) -> Vec<File> {
@@ -29,10 +29,10 @@ fn files(is_stopped: bool) -> Vec<File> {
         .filter(|partition| !partition.topic.starts_with("__"))
         .collect();
     for round in 0..12 {
-        for (place, partition) in partitions.iter().enumerate().filter(|(place, _)| *place < 3) {
-            let codec = Codec::ALL[(round + place) % Codec::ALL.len()];
+        for (index, partition) in partitions.iter().enumerate().filter(|(index, _)| *index < 3) {
+            let codec = Codec::ALL[(round + index) % Codec::ALL.len()];
             let mut batch = BatchBuilder::new(codec);
-            if place == 0 {
+            if index == 0 {
                 batch = batch.producer(round as i64 % 3, 0, (round / 3) as i32);
             }
             let bytes = batch
@@ -45,7 +45,7 @@ fn files(is_stopped: bool) -> Vec<File> {
         while node.go_on() {}
     }
     for offset in 0..6 {
-        world.ask(ApiKey::OffsetCommit, 2, offset_commit(offset));
+        world.call_and_wait(ApiKey::OffsetCommit, 2, offset_commit(offset));
     }
     let disk = world.disk().clone();
     if is_stopped {
@@ -97,7 +97,7 @@ pub(super) fn disk_of(files: &[File], seed: u64) -> SimulatedDisk {
         Ok(())
     };
     for (path, content) in files {
-        // A name that was made up may be there already.
+        // A stray file's name may already exist.
         let _ = write(path, content);
     }
     disk.sync_filesystem(Path::new("/")).expect("no fault was asked for");

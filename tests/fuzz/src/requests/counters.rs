@@ -1,4 +1,4 @@
-//! How often each version of each API reached its handler, and what came of it.
+//! Counts request outcomes per API version.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,29 +7,29 @@ use broker::wire::ApiSpec;
 use broker::wire::versions::APIS;
 use parking_lot::Mutex;
 
-/// How often the file is written.
+/// The counts file is written once per this many inputs.
 const WRITE_EVERY: u64 = 1_000;
 
 static COUNTS: Mutex<Counts> = Mutex::new(Counts {
     executions: 0,
-    of: BTreeMap::new(),
+    by_version: BTreeMap::new(),
 });
 
-/// What became of requests.
+/// Request counts by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Fates {
-    /// Answered without an error.
+pub struct Outcomes {
+    /// Successful responses.
     pub answered: u64,
-    /// Answered with an error.
+    /// Error responses.
     pub refused: u64,
-    /// Answered by closing the connection.
+    /// The broker closed the connection.
     pub closed: u64,
-    /// Not answered: acks=0, or the client had gone.
+    /// No response, because of `acks=0` or a client disconnect.
     pub silent: u64,
 }
 
-impl Fates {
-    /// Requests whose bytes made sense to their handler.
+impl Outcomes {
+    /// The number of requests that their handler could decode.
     pub fn reached(&self) -> u64 {
         self.answered + self.refused + self.silent
     }
@@ -38,17 +38,17 @@ impl Fates {
 #[derive(Debug)]
 struct Counts {
     executions: u64,
-    of: BTreeMap<(i16, i16), Fates>,
+    by_version: BTreeMap<(i16, i16), Outcomes>,
 }
 
-/// A request has come to its end.
-pub(super) fn count(api: &ApiSpec, version: i16, fate: impl FnOnce(&mut Fates) -> &mut u64) {
+/// Counts a completed request.
+pub(super) fn count(api: &ApiSpec, version: i16, counter: impl FnOnce(&mut Outcomes) -> &mut u64) {
     let mut counts = COUNTS.lock();
-    *fate(counts.of.entry((api.key, version)).or_default()) += 1;
+    *counter(counts.by_version.entry((api.key, version)).or_default()) += 1;
 }
 
-/// An input was run. Now and then the counts go to the file that `WEIR_FUZZ_COUNTS` names.
-pub(super) fn executed() {
+/// Counts an input, and periodically writes the counts to the file named by `WEIR_FUZZ_COUNTS`.
+pub(super) fn count_execution() {
     let mut counts = COUNTS.lock();
     counts.executions += 1;
     if !counts.executions.is_multiple_of(WRITE_EVERY) {
@@ -60,24 +60,24 @@ pub(super) fn executed() {
     }
 }
 
-/// What became of the requests of an API at a version.
-pub fn fates(api: &ApiSpec, version: i16) -> Fates {
+/// The outcome counts of one API version.
+pub fn outcomes(api: &ApiSpec, version: i16) -> Outcomes {
     let counts = COUNTS.lock();
-    counts.of.get(&(api.key, version)).copied().unwrap_or_default()
+    counts.by_version.get(&(api.key, version)).copied().unwrap_or_default()
 }
 
-/// All counts.
+/// Formats all counts as a table.
 pub fn table() -> String {
     let executions = COUNTS.lock().executions;
     let mut table = format!("{executions} executions\nAPI version: answered, with an error, closed, silent\n");
     for api in &APIS {
         for version in api.min..=api.max {
-            let Fates {
+            let Outcomes {
                 answered,
                 refused,
                 closed,
                 silent,
-            } = fates(api, version);
+            } = outcomes(api, version);
             let _ = writeln!(table, "{} {version}: {answered} {refused} {closed} {silent}", api.name);
         }
     }

@@ -1,27 +1,25 @@
-//! What is known of the node: values out of its answers, by what they mean.
+//! Values collected from the node's responses, by field meaning, for use in later requests.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::schema::{Field, Kind, Value};
 
-/// Values of one meaning that are remembered, the newest.
-const KEPT: usize = 12;
-/// Longer texts and bytes are not.
-const LONGEST: usize = 256;
+/// The number of recent values kept per field meaning.
+const MAX_VALUES: usize = 12;
+/// Longer strings and byte arrays are not kept.
+const MAX_VALUE_LEN: usize = 256;
 
-/// What is known.
 #[derive(Debug, Default)]
-pub(super) struct Harvest {
+pub(super) struct KnownValues {
     values: BTreeMap<String, VecDeque<Value>>,
-    /// The sequence that comes next, by producer and epoch.
+    /// The next sequence number, by producer id and epoch.
     sequences: BTreeMap<(i64, i16), i32>,
-    /// Who was taken into a group last.
+    /// Group members, most recently joined first.
     members: VecDeque<Membership>,
-    /// The epoch that comes next, by fetch session.
+    /// The next epoch of each fetch session.
     sessions: BTreeMap<i64, i64>,
 }
 
-/// A member as its group knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Membership {
     pub(super) group: String,
@@ -29,14 +27,14 @@ pub(super) struct Membership {
     pub(super) generation: i64,
 }
 
-impl Harvest {
-    /// Learns a value of an answer.
+impl KnownValues {
+    /// Remembers a value from a response.
     pub(super) fn learn(&mut self, field: &Field, value: Value) {
         let is_useful = match &value {
             Value::Number(number) => *number > 0 && field.kind != Kind::Bool && field.meaning != "errorcode",
             Value::Uuid(id) => !id.is_nil(),
-            Value::Text(text) => !text.is_empty() && text.len() <= LONGEST,
-            Value::Bytes(bytes) => !bytes.is_empty() && bytes.len() <= LONGEST,
+            Value::Text(text) => !text.is_empty() && text.len() <= MAX_VALUE_LEN,
+            Value::Bytes(bytes) => !bytes.is_empty() && bytes.len() <= MAX_VALUE_LEN,
         };
         if !is_useful {
             return;
@@ -49,46 +47,44 @@ impl Harvest {
             return;
         }
         known.push_back(value);
-        if known.len() > KEPT {
+        if known.len() > MAX_VALUES {
             known.pop_front();
         }
     }
 
-    /// The values of a meaning.
-    pub(super) fn of(&self, meaning: &str) -> Option<&VecDeque<Value>> {
+    /// The known values of fields with this meaning.
+    pub(super) fn get(&self, meaning: &str) -> Option<&VecDeque<Value>> {
         self.values.get(meaning).filter(|known| !known.is_empty())
     }
 
-    /// Learns of a member.
-    pub(super) fn joined(&mut self, membership: Membership) {
+    pub(super) fn add_member(&mut self, membership: Membership) {
         self.members.retain(|known| known.member != membership.member);
         self.members.push_front(membership);
-        self.members.truncate(KEPT);
+        self.members.truncate(MAX_VALUES);
     }
 
-    /// A member, of which the newest is at 0.
-    pub(super) fn member(&self, place: usize) -> Option<&Membership> {
-        self.members.get(place)
+    /// Index 0 is the newest member.
+    pub(super) fn member(&self, index: usize) -> Option<&Membership> {
+        self.members.get(index)
     }
 
-    /// Learns of a fetch session.
-    pub(super) fn session(&mut self, id: i64) {
-        if self.sessions.len() == KEPT && !self.sessions.contains_key(&id) {
+    pub(super) fn add_session(&mut self, id: i64) {
+        if self.sessions.len() == MAX_VALUES && !self.sessions.contains_key(&id) {
             self.sessions.pop_first();
         }
         self.sessions.entry(id).or_insert(1);
     }
 
-    /// One of the fetch sessions, with its next epoch, which moves on.
-    pub(super) fn next_of_session(&mut self, place: usize) -> Option<(i64, i64)> {
-        let place = place.checked_rem(self.sessions.len())?;
-        let (id, epoch) = self.sessions.iter_mut().nth(place)?;
+    /// Returns a fetch session's id and next epoch, and increments the epoch.
+    pub(super) fn next_session_epoch(&mut self, index: usize) -> Option<(i64, i64)> {
+        let index = index.checked_rem(self.sessions.len())?;
+        let (id, epoch) = self.sessions.iter_mut().nth(index)?;
         let next = *epoch;
         *epoch += 1;
         Some((*id, next))
     }
 
-    /// The next sequence of a producer, which moves on by `count`.
+    /// Returns a producer's next sequence number, and advances it by `count`.
     pub(super) fn sequence(&mut self, producer: (i64, i16), count: i32) -> i32 {
         let next = self.sequences.entry(producer).or_default();
         let first = *next;

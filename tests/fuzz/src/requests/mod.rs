@@ -1,11 +1,11 @@
-//! Requests at a live node: every API of the table at every version, built valid by Kafka's schemas and out of what the node
-//! has (topics, members, ids, which are learned from its answers), then damaged, or not; several at once.
+//! Fuzzes a live node with concurrent requests of every supported API version. Requests are built from Kafka's schemas,
+//! with topics, members and ids learned from earlier responses, and are sometimes mutated.
 //!
-//! Checked: an undamaged request is not malformed; an answer decodes to its last byte by the schema, at the version asked,
-//! with the size and the correlation id that it must have; every request is answered once its time is over; the node, when
-//! it has grown and is stopped, starts again.
+//! Checks that an unmutated request is never rejected as malformed; that each response matches its schema exactly and
+//! has the right size and correlation id; that every request gets a response after its timeout; and that the node
+//! restarts at the end.
 //!
-//! A node lives for many inputs, so an input may need those before it ([`crate::history`]).
+//! A node is reused for many inputs, so reproducing a failure may need the earlier inputs ([`crate::history`]).
 
 pub mod counters;
 mod harvest;
@@ -25,7 +25,7 @@ thread_local! {
 /// Runs an input.
 pub fn run(input: &[u8]) {
     WORLD.with_borrow_mut(|world| {
-        if world.as_ref().is_some_and(World::is_grown) {
+        if world.as_ref().is_some_and(World::needs_replacement) {
             world.take().into_iter().for_each(World::end);
         }
         let world = world.get_or_insert_with(|| {
@@ -35,10 +35,10 @@ pub fn run(input: &[u8]) {
         history::push(input);
         world.run(&mut Choices::new(input));
     });
-    counters::executed();
+    counters::count_execution();
 }
 
-/// Stops the node of this thread, and starts it once more.
+/// Stops this thread's node and checks that it restarts.
 pub fn end() {
     WORLD.with_borrow_mut(|world| world.take().into_iter().for_each(World::end));
 }

@@ -1,20 +1,20 @@
-//! Values that a request of this kind could have: what the node is known to have, what it knows by name, the default, and
-//! now and then anything.
+//! Generates plausible field values: values from earlier responses, well-known names, defaults, and occasionally
+//! arbitrary data.
 
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use uuid::Uuid;
 
-use super::harvest::{Harvest, Membership};
+use super::harvest::{KnownValues, Membership};
 use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};
 use crate::schema::{Field, Kind, Value, Values};
 
-/// Elements of an array, and all elements of a request: its arrays stand in each other.
+/// Maximum array length. Arrays nest, so `MAX_ELEMENTS` also bounds the total per request.
 const MAX_COUNT: usize = 24;
 const MAX_ELEMENTS: usize = 60;
 
-/// The topics that a world begins with come first.
+/// The first three topics exist from the start.
 const TOPICS: [&str; 9] = [
     "t0",
     "t1",
@@ -28,7 +28,7 @@ const TOPICS: [&str; 9] = [
 ];
 const GROUPS: [&str; 4] = ["g0", "g1", "g2", ""];
 
-/// Words by meaning.
+/// Candidate strings, by field meaning.
 const WORDS: &[(&str, &[&str])] = &[
     (
         "protocoltype",
@@ -77,7 +77,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("key", &["g0", "g1", "tx0", "1", ""]),
 ];
 
-/// Names that stand in a field `Name` or `ConfigName` of something that is no topic.
+/// Candidates for `Name` and `ConfigName` fields that are not topic names.
 const NAMES: [&str; 17] = [
     "retention.ms",
     "retention.bytes",
@@ -102,34 +102,33 @@ const TIMEOUTS: [i64; 8] = [0, 1, 10, 1_000, 6_000, 30_000, i32::MAX as i64, -1]
 const TIMESTAMPS: [i64; 9] = [-1, -2, -3, -4, -5, -6, -7, 0, 1_700_000_000_000];
 const SMALL_TYPES: [i64; 9] = [0, 1, 2, 3, 4, 8, 16, 32, -1];
 
-/// See the module.
-pub(super) struct Plausible<'w, 'c, 'a> {
+pub(super) struct PlausibleValues<'w, 'c, 'a> {
     choices: &'c mut Choices<'a>,
-    harvest: &'w mut Harvest,
+    known: &'w mut KnownValues,
     now_ms: i64,
     elements: usize,
-    /// Whom a request speaks for, most times.
+    /// The group member whose identity the request usually uses.
     member: Option<Membership>,
-    /// Id and epoch of its fetch session.
+    /// The id and epoch of the request's fetch session.
     session: (i64, i64),
-    /// The group that was named last.
+    /// The last group id that was generated.
     pub(super) group: String,
 }
 
-impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
-    pub(super) fn new(choices: &'c mut Choices<'a>, harvest: &'w mut Harvest, now_ms: i64) -> Self {
+impl<'w, 'c, 'a> PlausibleValues<'w, 'c, 'a> {
+    pub(super) fn new(choices: &'c mut Choices<'a>, known: &'w mut KnownValues, now_ms: i64) -> Self {
         let member = match choices.percent(70) {
-            true => harvest.member(choices.below(6)).or(harvest.member(0)).cloned(),
+            true => known.member(choices.below(6)).or(known.member(0)).cloned(),
             false => None,
         };
         let session = match choices.below(8) {
             0..3 => (0, -1),
             3..5 => (0, 0),
-            place => harvest.next_of_session(place).unwrap_or_default(),
+            index => known.next_session_epoch(index).unwrap_or_default(),
         };
-        Plausible {
+        PlausibleValues {
             choices,
-            harvest,
+            known,
             now_ms,
             elements: 0,
             member,
@@ -147,7 +146,7 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
     }
 
     fn any_text(&mut self, field: &Field) -> String {
-        let word = |words: &[&str], choices: &mut Choices<'_>| choices.one(words).to_owned();
+        let word = |words: &[&str], choices: &mut Choices<'_>| choices.pick(words).to_owned();
         let pick = self.choices.below(100);
         if pick < 4 {
             let bytes = self.choices.bytes(300);
@@ -170,7 +169,7 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
         match &*field.meaning {
             "topic" if pick < 80 => word(&TOPICS[..3], self.choices),
             "topic" => word(&TOPICS, self.choices),
-            // A topic to be made or a property, by the message.
+            // Either a topic name or a config name, depending on the message.
             "name" if pick.is_multiple_of(2) => word(&TOPICS, self.choices),
             "name" | "configname" => word(&NAMES, self.choices),
             "group" => word(&GROUPS, self.choices),
@@ -185,14 +184,14 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
     fn number(&mut self, field: &Field) -> i64 {
         let pick = self.choices.below(100);
         if pick < 4 {
-            return self.choices.one(&EDGES);
+            return self.choices.pick(&EDGES);
         }
         if pick < 6 {
             return self.choices.number();
         }
         let meaning = &*field.meaning;
         if (meaning.contains("timeout") && meaning != "sessiontimeoutms") || meaning == "maxwaitms" {
-            return self.choices.one(&TIMEOUTS);
+            return self.choices.pick(&TIMEOUTS);
         }
         if pick < 90 {
             match (meaning, &self.member) {
@@ -216,27 +215,27 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
         match meaning {
             "partition" if pick < 90 => small % 2,
             "partition" => small,
-            "timestamp" => self.choices.one(&TIMESTAMPS),
-            "acks" => self.choices.one(&[-1, 1, 0, -1, 1, -1, 2]),
-            "numpartitions" | "count" => self.choices.one(&[1, 2, 3, 4, -1, 0, 500]),
-            "replicationfactor" => self.choices.one(&[1, 1, -1, 3]),
-            "maxbytes" | "partitionmaxbytes" => self.choices.one(&[1 << 20, 1, 0, 100, i64::from(i32::MAX)]),
+            "timestamp" => self.choices.pick(&TIMESTAMPS),
+            "acks" => self.choices.pick(&[-1, 1, 0, -1, 1, -1, 2]),
+            "numpartitions" | "count" => self.choices.pick(&[1, 2, 3, 4, -1, 0, 500]),
+            "replicationfactor" => self.choices.pick(&[1, 1, -1, 3]),
+            "maxbytes" | "partitionmaxbytes" => self.choices.pick(&[1 << 20, 1, 0, 100, i64::from(i32::MAX)]),
             "minbytes" => small % 2,
-            "isolationlevel" => self.choices.one(&[0, 1, 0, 1, 2]),
-            "sessiontimeoutms" => self.choices.one(&[6_000, 10_000, 30_000, 0]),
-            "resourcetype" | "keytype" | "type" | "configoperation" => self.choices.one(&SMALL_TYPES),
+            "isolationlevel" => self.choices.pick(&[0, 1, 0, 1, 2]),
+            "sessiontimeoutms" => self.choices.pick(&[6_000, 10_000, 30_000, 0]),
+            "resourcetype" | "keytype" | "type" | "configoperation" => self.choices.pick(&SMALL_TYPES),
             "sessionepoch" => small - 1,
             "leaderepoch" if pick < 85 => -1,
             "leaderepoch" => small - 1,
             "offset" if pick < 80 => small / 2,
             "offset" | "lastoffset" => small * 2,
-            "broker" | "brokerids" | "replicaid" => self.choices.one(&[1, -1, 0, 2]),
+            "broker" | "brokerids" | "replicaid" => self.choices.pick(&[1, -1, 0, 2]),
             _ => small,
         }
     }
 
     fn known(&mut self, meaning: &str) -> Option<Value> {
-        let known = self.harvest.of(meaning)?;
+        let known = self.known.get(meaning)?;
         known.get(self.choices.below(known.len())).cloned()
     }
 
@@ -252,7 +251,7 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
             (Kind::Records, _) => self.records(),
             (_, 0) => self.choices.bytes(40),
             (_, 1) => Vec::new(),
-            // A consumer's subscription to t0, which coordinators may look into.
+            // A consumer subscription to `t0`, which the coordinator may parse.
             _ => [
                 &[0, 1, 0, 0, 0, 1, 0, 2][..],
                 b"t0",
@@ -264,14 +263,14 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
 
     fn records(&mut self) -> Vec<u8> {
         let count = 1 + self.choices.below(4);
-        let codec = self.choices.one(&Codec::ALL);
+        let codec = self.choices.pick(&Codec::ALL);
         let mut batch = BatchBuilder::new(codec);
         if self.choices.percent(40) {
             let id = self.known_number("producerid", 7);
             let epoch = self.known_number("producerepoch", 0) as i16;
             let sequence = match self.choices.percent(80) {
-                true => self.harvest.sequence((id, epoch), count as i32),
-                false => self.choices.one(&[0, 1, i64::from(i32::MAX), -1]) as i32,
+                true => self.known.sequence((id, epoch), count as i32),
+                false => self.choices.pick(&[0, 1, i64::from(i32::MAX), -1]) as i32,
             };
             batch = batch.producer(id, epoch, sequence);
         }
@@ -284,7 +283,7 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
             };
             let time = match self.choices.percent(95) {
                 true => self.now_ms,
-                false => self.choices.one(&EDGES),
+                false => self.choices.pick(&EDGES),
             };
             batch.push(time, key.as_deref(), value.as_deref(), headers);
         }
@@ -305,7 +304,7 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
     }
 }
 
-impl Values for Plausible<'_, '_, '_> {
+impl Values for PlausibleValues<'_, '_, '_> {
     fn is_null(&mut self, field: &Field) -> bool {
         if field.meaning == "groupinstanceid" {
             return self.choices.percent(85);

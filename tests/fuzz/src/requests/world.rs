@@ -1,4 +1,4 @@
-//! A node over a simulated disk and clock, its handlers, and the requests that wait.
+//! A node on a simulated disk and clock, with its API handlers and pending requests.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -20,45 +20,43 @@ use storage::disk::SimulatedDisk;
 use tokio::runtime::Runtime;
 
 use super::counters::count;
-use super::harvest::{Harvest, Membership};
-use super::plausible::Plausible;
+use super::harvest::{KnownValues, Membership};
+use super::plausible::PlausibleValues;
 use crate::choices::Choices;
 use crate::mutate::mutate;
 use crate::node::{self, FuzzClock};
 use crate::schema::{Field, MESSAGES, Value, put_varint, read, write};
 
-/// Inputs that a node lives for, and what it may grow to.
+/// A node is replaced after this many inputs, or when it reaches `MAX_PARTITIONS`.
 const MAX_RUNS: usize = 500;
 const MAX_PARTITIONS: usize = 120;
-/// Requests that may wait at a time: as many connections, the oldest of which gives up.
+/// Maximum number of pending requests. Beyond that, the oldest request's client disconnects.
 const MAX_PENDING: usize = 16;
-/// What some nodes' disks have room for.
+/// The disk capacity of some nodes.
 const SMALL_DISK: u64 = 256 << 10;
-/// Longer than any timeout of a request, in milliseconds.
-const AGES_MS: u64 = 60 * 86_400_000;
-/// Work on other threads must be done by then.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than any request timeout.
+const MAX_WAIT_MS: u64 = 60 * 86_400_000;
+/// Real-time limit for work on other threads.
+const WALL_TIMEOUT: Duration = Duration::from_secs(20);
 const CONNECTIONS: usize = 3;
-/// What there is from the start.
+/// The initial topics.
 const TOPICS: [&str; 3] = ["t0", "t1", "t2"];
 
-/// What a request was.
 #[derive(Debug, Clone)]
-struct Asked {
+struct SentRequest {
     api: &'static ApiSpec,
     version: i16,
     correlation_id: i32,
-    is_damaged: bool,
-    /// The group that it names.
+    is_mutated: bool,
+    /// The group id in the request.
     group: String,
 }
 
 struct Pending {
-    asked: Asked,
+    sent: SentRequest,
     answer: Pin<Box<dyn Future<Output = Outcome> + Send>>,
 }
 
-/// See the module.
 pub(crate) struct World {
     runtime: Rc<Runtime>,
     clock: Arc<FuzzClock>,
@@ -67,20 +65,20 @@ pub(crate) struct World {
     context: Arc<Context>,
     api: Api,
     connections: Vec<Arc<ConnectionInfo>>,
-    harvest: Harvest,
+    known: KnownValues,
     pending: Vec<Pending>,
     runs: usize,
     next_correlation_id: i32,
 }
 
 impl World {
-    /// A node as an input begins it: its disk may be small.
+    /// Creates a node. The first input decides whether its disk is small.
     pub(super) fn new(input: &[u8]) -> Self {
         let mut world = Self::with_topics(&TOPICS);
-        // FindCoordinator 1 for a transactional id, and InitProducerId 0 with a time-out of a minute.
+        // FindCoordinator v1 for a transactional id, then InitProducerId v0 with a one-minute timeout.
         let id = b"\0\x03tx0";
-        world.ask(ApiKey::FindCoordinator, 1, [&id[..], &[1]].concat());
-        world.ask(ApiKey::InitProducerId, 0, [&id[..], &60_000_i32.to_be_bytes()].concat());
+        world.call_and_wait(ApiKey::FindCoordinator, 1, [&id[..], &[1]].concat());
+        world.call_and_wait(ApiKey::InitProducerId, 0, [&id[..], &60_000_i32.to_be_bytes()].concat());
         if Choices::new(input).percent(20) {
             world.disk.set_capacity(Some(SMALL_DISK));
         }
@@ -111,56 +109,53 @@ impl World {
             node,
             context,
             connections: (0..CONNECTIONS as u64).map(connection).collect(),
-            harvest: Harvest::default(),
+            known: KnownValues::default(),
             pending: Vec::new(),
             runs: 0,
             next_correlation_id: 1,
             disk,
         };
-        world.begin(topics);
+        world.set_up(topics);
         world
     }
 
-    /// The node.
     pub(crate) fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// Its disk.
     pub(crate) fn disk(&self) -> &SimulatedDisk {
         &self.disk
     }
 
-    /// Sends a request, and waits for its answer.
-    pub(crate) fn ask(&mut self, key: ApiKey, version: i16, body: Vec<u8>) {
+    /// Sends a request and waits for its response.
+    pub(crate) fn call_and_wait(&mut self, key: ApiKey, version: i16, body: Vec<u8>) {
         let runtime = self.runtime.clone();
         runtime.block_on(async {
             self.call(key, version, body);
-            self.settle(1_000).await;
+            self.await_responses(1_000).await;
         });
         assert!(self.pending.is_empty(), "it is answered");
     }
 
-    /// Topics, and a group's coordinator, so that there is something from the start.
-    fn begin(&mut self, topics: &[&str]) {
+    /// Creates the initial topics and a group coordinator.
+    fn set_up(&mut self, topics: &[&str]) {
         let runtime = self.runtime.clone();
         runtime.block_on(async {
             let text = |text: &str| [&(text.len() as i16).to_be_bytes()[..], text.as_bytes()].concat();
-            // Metadata 4: names, and whether to make them.
+            // Metadata v4: topic names, and `allow_auto_topic_creation`.
             let count = (topics.len() as i32).to_be_bytes();
             let names = topics.iter().copied().map(text).collect::<Vec<_>>().concat();
             self.call(ApiKey::Metadata, 4, [&count[..], &names, &[1]].concat());
-            // Metadata 12: all topics with their ids.
-            self.settle(1_000).await;
+            // Metadata v12: all topics, to learn their ids.
+            self.await_responses(1_000).await;
             self.call(ApiKey::Metadata, 12, vec![0, 0, 0, 0]);
             self.call(ApiKey::FindCoordinator, 0, text("g0"));
-            self.settle(1_000).await;
+            self.await_responses(1_000).await;
             assert!(self.pending.is_empty(), "the first requests are answered");
         });
     }
 
-    /// Whether it is time for a new one.
-    pub(super) fn is_grown(&self) -> bool {
+    pub(super) fn needs_replacement(&self) -> bool {
         self.runs >= MAX_RUNS || self.node.topics().load().partitions().count() >= MAX_PARTITIONS
     }
 
@@ -171,16 +166,16 @@ impl World {
         runtime.block_on(async {
             for _ in 0..=choices.below(6) {
                 self.request(choices);
-                self.work().await;
+                self.run_until_idle().await;
                 if choices.percent(15) {
-                    let ms = choices.one(&[1, 100, 3_000, 60_000]);
-                    self.pass(ms).await;
+                    let ms = choices.pick(&[1, 100, 3_000, 60_000]);
+                    self.advance_time(ms).await;
                 }
             }
             match choices.below(64) {
                 0 => self.await_all().await,
-                1..8 => self.settle(60_000).await,
-                8..32 => self.settle(200).await,
+                1..8 => self.await_responses(60_000).await,
+                8..32 => self.await_responses(200).await,
                 _ => {}
             }
         });
@@ -193,27 +188,28 @@ impl World {
             unreachable!("the test of the tables has found every API")
         };
         let now_ms = self.clock.wall_ms();
-        let mut values = Plausible::new(choices, &mut self.harvest, now_ms);
+        let mut values = PlausibleValues::new(choices, &mut self.known, now_ms);
         let mut body = write(message, version, &mut values);
         let group = std::mem::take(&mut values.group);
-        let is_damaged = choices.percent(30);
-        if is_damaged {
+        let is_mutated = choices.percent(30);
+        if is_mutated {
             mutate(choices, &mut body, 4);
         }
-        // Any version of ApiVersions is answered. The body is another version's, then.
-        let (version, is_damaged) = match api.is(ApiKey::ApiVersions) && choices.percent(5) {
+        // ApiVersions gets a response at any version. The body then does not match the version, so it counts as
+        // mutated.
+        let (version, is_mutated) = match api.is(ApiKey::ApiVersions) && choices.percent(5) {
             true => (choices.byte() as i16, true),
-            false => (version, is_damaged),
+            false => (version, is_mutated),
         };
         let connection = choices.below(CONNECTIONS);
-        let asked = Asked {
+        let sent = SentRequest {
             api,
             version,
             correlation_id: self.correlation_id(),
-            is_damaged,
+            is_mutated,
             group,
         };
-        self.send(asked, &body, connection);
+        self.send(sent, &body, connection);
     }
 
     fn correlation_id(&mut self) -> i32 {
@@ -223,22 +219,22 @@ impl World {
 
     fn call(&mut self, key: ApiKey, version: i16, body: Vec<u8>) {
         let api = broker::wire::versions::by_key(key as i16).expect("an API of the first requests");
-        let asked = Asked {
+        let sent = SentRequest {
             api,
             version,
             correlation_id: self.correlation_id(),
-            is_damaged: false,
+            is_mutated: false,
             group: String::new(),
         };
-        self.send(asked, &body, 0);
+        self.send(sent, &body, 0);
     }
 
-    fn send(&mut self, asked: Asked, body: &[u8], connection: usize) {
-        let (api, version) = (asked.api, asked.version);
+    fn send(&mut self, sent: SentRequest, body: &[u8], connection: usize) {
+        let (api, version) = (sent.api, sent.version);
         let mut frame = Vec::with_capacity(body.len() + 20);
         frame.extend(api.key.to_be_bytes());
         frame.extend(version.to_be_bytes());
-        frame.extend(asked.correlation_id.to_be_bytes());
+        frame.extend(sent.correlation_id.to_be_bytes());
         frame.extend([0, 4]);
         frame.extend(b"fuzz");
         if api.is_flexible(version) {
@@ -254,35 +250,34 @@ impl World {
             received_at: Instant::now(),
         };
         let outcome = self.api.call(request);
-        self.take(asked, outcome);
+        self.handle_outcome(sent, outcome);
     }
 
-    /// Takes what came of a request.
-    fn take(&mut self, asked: Asked, outcome: Outcome) {
-        let (api, version) = (asked.api, asked.version);
+    fn handle_outcome(&mut self, sent: SentRequest, outcome: Outcome) {
+        let (api, version) = (sent.api, sent.version);
         match outcome {
             Outcome::Ready(response) => {
-                count(api, version, |fates| match response.has_failed() {
-                    true => &mut fates.refused,
-                    false => &mut fates.answered,
+                count(api, version, |counts| match response.has_failed() {
+                    true => &mut counts.refused,
+                    false => &mut counts.answered,
                 });
-                self.check(asked, response);
+                self.check(sent, response);
             }
             Outcome::Later(answer) | Outcome::Detached(answer) => {
                 if self.pending.len() == MAX_PENDING {
-                    self.hang_up(0);
+                    self.disconnect(0);
                 }
-                self.pending.push(Pending { asked, answer });
+                self.pending.push(Pending { sent, answer });
             }
-            Outcome::Large(build) => self.take(asked, build()),
+            Outcome::Large(build) => self.handle_outcome(sent, build()),
             Outcome::Silent => {
                 assert!(api.is(ApiKey::Produce), "only a produce may go unanswered");
-                count(api, version, |fates| &mut fates.silent);
+                count(api, version, |counts| &mut counts.silent);
             }
             Outcome::Close(reason) => {
                 let is_malformed = reason.starts_with("malformed") || reason.contains("cannot encode the");
                 assert!(
-                    asked.is_damaged || !is_malformed,
+                    sent.is_mutated || !is_malformed,
                     "{} {version}, which was valid: {reason}",
                     api.name
                 );
@@ -291,25 +286,25 @@ impl World {
                     "{} {version}: {reason}",
                     api.name
                 );
-                count(api, version, |fates| &mut fates.closed);
+                count(api, version, |counts| &mut counts.closed);
             }
         }
     }
 
-    fn hang_up(&mut self, place: usize) {
-        let Asked { api, version, .. } = self.pending.remove(place).asked;
-        count(api, version, |fates| &mut fates.silent);
+    fn disconnect(&mut self, index: usize) {
+        let SentRequest { api, version, .. } = self.pending.remove(index).sent;
+        count(api, version, |counts| &mut counts.silent);
     }
 
-    /// Whether an answer is one, by its schema. What it says is learned.
-    fn check(&mut self, asked: Asked, response: Response) {
-        let (api, version) = (asked.api, asked.version);
+    /// Validates a response against its schema, and remembers its values.
+    fn check(&mut self, sent: SentRequest, response: Response) {
+        let (api, version) = (sent.api, sent.version);
         let bytes = bytes_of(response);
         let size = (bytes.len() - 4) as i32;
         assert_eq!(bytes[..4], size.to_be_bytes(), "{} {version}: its size", api.name);
         assert_eq!(
             bytes[4..8],
-            asked.correlation_id.to_be_bytes(),
+            sent.correlation_id.to_be_bytes(),
             "{} {version}: its id",
             api.name
         );
@@ -318,14 +313,14 @@ impl World {
             assert_eq!(body[0], 0, "{} {version}: tags of the header", api.name);
             body = &body[1..];
         }
-        // ApiVersions at a version that is not served is answered at version 0.
+        // An unsupported version of ApiVersions gets a version 0 response.
         let version = if api.serves(version) { version } else { 0 };
         let Some(message) = MESSAGES.response(api.key) else {
             unreachable!("the test of the tables has found every API")
         };
-        let harvest = &mut self.harvest;
+        let known = &mut self.known;
         let mut membership = Membership {
-            group: asked.group,
+            group: sent.group,
             member: String::new(),
             generation: -1,
         };
@@ -335,38 +330,38 @@ impl World {
                     membership.member.clone_from(member)
                 }
                 ("generationid", Value::Number(generation)) => membership.generation = *generation,
-                ("sessionid", Value::Number(id)) if *id != 0 => harvest.session(*id),
+                ("sessionid", Value::Number(id)) if *id != 0 => known.add_session(*id),
                 _ => {}
             }
-            harvest.learn(field, value);
+            known.learn(field, value);
         };
         if let Err(problem) = read(message, version, body, learn) {
             panic!("the answer to {} {version}: {problem}\n{body:02x?}", api.name);
         }
         if api.is(ApiKey::JoinGroup) && !membership.member.is_empty() {
-            harvest.joined(membership);
+            known.add_member(membership);
         }
     }
 
-    /// Lets everything go on that can at this moment.
-    async fn work(&mut self) {
+    /// Runs all work that can progress without advancing the clock.
+    async fn run_until_idle(&mut self) {
         loop {
-            // The tasks that write markers, and those of batches that wait for a coordinator.
+            // Yield to the tasks that write markers or wait for a coordinator.
             tokio::task::yield_now().await;
             let mut has_moved = false;
             while self.node.go_on() {
                 has_moved = true;
             }
-            let mut place = 0;
-            while place < self.pending.len() {
-                let answer = &mut self.pending[place].answer;
+            let mut index = 0;
+            while index < self.pending.len() {
+                let answer = &mut self.pending[index].answer;
                 match poll_fn(|cx| Poll::Ready(answer.as_mut().poll(cx))).await {
                     Poll::Ready(outcome) => {
                         has_moved = true;
-                        let asked = self.pending.remove(place).asked;
-                        self.take(asked, outcome);
+                        let sent = self.pending.remove(index).sent;
+                        self.handle_outcome(sent, outcome);
                     }
-                    Poll::Pending => place += 1,
+                    Poll::Pending => index += 1,
                 }
             }
             if !has_moved {
@@ -375,44 +370,44 @@ impl World {
         }
     }
 
-    async fn pass(&mut self, ms: u64) {
+    async fn advance_time(&mut self, ms: u64) {
         self.clock.advance(ms);
         tokio::time::advance(Duration::from_millis(ms)).await;
         self.context.coordinators.tick();
         self.node.housekeep();
         self.context.coordinators.housekeep();
-        self.work().await;
+        self.run_until_idle().await;
     }
 
-    /// Lets time pass until all is answered, or so much has.
-    async fn settle(&mut self, most_ms: u64) {
+    /// Advances time until no request is pending, for about `max_ms` at most.
+    async fn await_responses(&mut self, max_ms: u64) {
         let (mut passed, mut step) = (0, 1);
-        self.work().await;
-        while !self.pending.is_empty() && passed < most_ms {
-            self.pass(step).await;
+        self.run_until_idle().await;
+        while !self.pending.is_empty() && passed < max_ms {
+            self.advance_time(step).await;
             passed += step;
             step *= 4;
         }
     }
 
-    /// After a long time every request must be answered.
+    /// Asserts that every request eventually gets a response.
     async fn await_all(&mut self) {
-        self.settle(AGES_MS).await;
+        self.await_responses(MAX_WAIT_MS).await;
         let began = Instant::now();
         while !self.pending.is_empty() {
-            let waiting: Vec<_> = self.pending.iter().map(|pending| &pending.asked).collect();
-            assert!(began.elapsed() < PATIENCE, "never answered: {waiting:?}");
+            let waiting: Vec<_> = self.pending.iter().map(|pending| &pending.sent).collect();
+            assert!(began.elapsed() < WALL_TIMEOUT, "never answered: {waiting:?}");
             std::thread::sleep(Duration::from_micros(100));
-            self.pass(60_000).await;
+            self.advance_time(60_000).await;
         }
     }
 
-    /// Stops the node in order.
+    /// Stops the node gracefully.
     pub(crate) fn stop(&mut self) {
         self.pending.clear();
         let runtime = self.runtime.clone();
         runtime.block_on(async {
-            self.pass(1_000).await;
+            self.advance_time(1_000).await;
             self.context.coordinators.stop();
             self.context.stop().await;
         });
@@ -420,7 +415,7 @@ impl World {
         self.node.stop();
     }
 
-    /// Stops the node in order and starts it again on the same disk.
+    /// Stops the node gracefully and checks that it restarts from the same disk.
     pub(super) fn end(mut self) {
         self.disk.set_capacity(None);
         self.stop();

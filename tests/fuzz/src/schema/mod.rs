@@ -1,6 +1,7 @@
-//! Kafka's messages as tables of fields: requests are built by them, and answers read.
+//! Kafka's message schemas, used to build requests and parse responses.
 //!
-//! The tables are the broker's own, `client/src/schema/messages.txt`. Invariant: what [`write`] makes of any values is a valid message.
+//! The schemas are the broker's own, from `client/src/schema/messages.txt`. Invariant: [`write`] produces a valid
+//! message from any values.
 
 mod parse;
 mod read;
@@ -18,52 +19,41 @@ pub use write::{Values, put_varint, write, write_with_counts};
 /// A message's field.
 #[derive(Debug, Clone)]
 pub struct Field {
-    /// Its name, as Kafka's schemas have it.
+    /// The field's name in Kafka's schemas.
     pub name: &'static str,
-    /// What it is called among values: fields that mean the same have the same name.
+    /// A normalized name, shared by all fields with the same meaning.
     pub meaning: String,
-    /// Whether it is an array of `kind`.
+    /// Whether the field is an array of `kind`.
     pub is_array: bool,
-    /// Its type, or its elements'.
+    /// The field's type, or its element type.
     pub kind: Kind,
-    /// Versions that have it.
+    /// The versions that have the field.
     pub versions: RangeInclusive<i16>,
-    /// Versions in which it may be null.
+    /// The versions in which the field is nullable.
     pub nullable: Option<RangeInclusive<i16>>,
-    /// Its tag, and the versions in which it is a tagged field.
+    /// The tag, and the versions in which the field is tagged.
     pub tag: Option<(u32, RangeInclusive<i16>)>,
-    /// What it is by default, where that is a number.
+    /// The default value, if numeric.
     pub default: Option<i64>,
-    /// Of a structure.
+    /// The nested fields of a struct.
     pub fields: Vec<Field>,
 }
 
-/// A type.
+/// A field's wire type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// One byte.
     Bool,
-    /// Signed.
     Int8,
-    /// Signed.
     Int16,
-    /// Unsigned.
     Uint16,
-    /// Signed.
     Int32,
-    /// Signed.
     Int64,
-    /// Eight bytes.
     Float64,
-    /// Sixteen bytes.
     Uuid,
-    /// UTF-8.
     String,
-    /// Any bytes.
     Bytes,
     /// Record batches.
     Records,
-    /// Fields.
     Struct,
 }
 
@@ -72,22 +62,19 @@ pub enum Kind {
 pub struct Message {
     /// Kafka's name of the API.
     pub name: &'static str,
-    /// Versions that there are.
+    /// The valid versions.
     pub versions: RangeInclusive<i16>,
-    /// From which version on it is flexible.
+    /// The first flexible version.
     pub flexible_from: i16,
-    /// Its fields.
     pub fields: Vec<Field>,
 }
 
 /// A value that was read, or is to be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// Of all types of numbers.
+    /// Any numeric type.
     Number(i64),
-    /// An id.
     Uuid(uuid::Uuid),
-    /// A text.
     Text(String),
     /// Bytes or records.
     Bytes(Vec<u8>),
@@ -112,15 +99,15 @@ impl Messages {
     }
 }
 
-/// All messages of clients.
+/// The schemas of all client APIs.
 pub static MESSAGES: LazyLock<Messages> = LazyLock::new(|| parse::messages(broker::wire::schema::MESSAGES));
 
 impl Message {
-    /// One for each array of the message at a version: it claims as many elements as its type can say, where one is.
+    /// Returns one encoded message per array, in which that array's length is replaced by the maximum encodable value.
     pub fn claims(&self, version: i16, values: &mut impl Values) -> Vec<Vec<u8>> {
         let (bytes, counts) = write_with_counts(self, version, values);
         let claim = |at: usize| {
-            // A compact count of a few elements has one byte.
+            // The compact length of a short array takes one byte.
             let (huge, len): (&[u8], _) = match self.is_flexible(version) {
                 true => (&[0xff, 0xff, 0xff, 0xff, 0x0f], 1),
                 false => (&[0x7f, 0xff, 0xff, 0xff], 4),
@@ -149,7 +136,7 @@ impl Field {
     }
 }
 
-/// The fields that a version has, tagged ones apart.
+/// Splits a version's fields into regular and tagged fields.
 fn split(fields: &[Field], version: i16) -> (impl Iterator<Item = &Field>, impl Iterator<Item = (u32, &Field)>) {
     let there = move |field: &&Field| field.versions.contains(&version);
     let plain = fields

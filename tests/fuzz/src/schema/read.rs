@@ -1,14 +1,14 @@
-//! Reads a message, and refuses whatever is not exactly that.
+//! A strict parser that rejects any deviation from a message's schema.
 
 use super::{Field, Kind, Message, Value, split};
 
-/// Reads a whole message, and tells of each value in it.
-pub fn read(message: &Message, version: i16, bytes: &[u8], mut tell: impl FnMut(&Field, Value)) -> Result<(), String> {
+/// Parses a whole message and calls `visit` for each value.
+pub fn read(message: &Message, version: i16, bytes: &[u8], mut visit: impl FnMut(&Field, Value)) -> Result<(), String> {
     let mut reader = Reader {
         bytes,
         version,
         flexible: message.is_flexible(version),
-        tell: &mut tell,
+        visit: &mut visit,
     };
     reader.structure(&message.fields)?;
     match reader.bytes.len() {
@@ -21,7 +21,7 @@ struct Reader<'a> {
     bytes: &'a [u8],
     version: i16,
     flexible: bool,
-    tell: &'a mut dyn FnMut(&Field, Value),
+    visit: &'a mut dyn FnMut(&Field, Value),
 }
 
 impl<'a> Reader<'a> {
@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
                 bytes: content,
                 version,
                 flexible: true,
-                tell: &mut *self.tell,
+                visit: &mut *self.visit,
             };
             inner
                 .field(field)
@@ -70,12 +70,12 @@ impl<'a> Reader<'a> {
         let Some(count) = self.length(field, false)? else {
             return Ok(());
         };
-        for place in 0..count {
+        for index in 0..count {
             let read = match field.kind {
                 Kind::Struct => self.structure(&field.fields),
                 _ => self.single(field),
             };
-            read.map_err(|problem| format!("[{place}] {problem}"))?;
+            read.map_err(|problem| format!("[{index}] {problem}"))?;
         }
         Ok(())
     }
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
                 Some(len) => Value::Bytes(self.take(len)?.to_vec()),
             },
         };
-        (self.tell)(field, value);
+        (self.visit)(field, value);
         Ok(())
     }
 
@@ -117,7 +117,8 @@ impl<'a> Reader<'a> {
             (false, false) => self.number(4)?,
         };
         match length {
-            // Kafka's own answers have a null array in a few fields that are not nullable by the schema.
+            // Null is accepted only if the schema allows it, although Kafka itself sends null arrays in a few
+            // non-nullable fields.
             -1 if field.is_nullable(self.version) => Ok(None),
             0.. if length <= self.bytes.len() as i64 => Ok(Some(length as usize)),
             _ => Err(format!("a length of {length}, {} bytes are left", self.bytes.len())),

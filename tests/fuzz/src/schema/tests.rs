@@ -2,14 +2,14 @@ use broker::wire::versions::APIS;
 
 use super::*;
 
-/// Numbers its values, so that each can be told apart.
+/// Generates sequential values, so that fields can be told apart.
 #[derive(Default)]
-struct Counting {
+struct SequentialValues {
     next: i64,
     written: Vec<Value>,
 }
 
-impl Values for Counting {
+impl Values for SequentialValues {
     fn is_null(&mut self, _: &Field) -> bool {
         false
     }
@@ -40,9 +40,9 @@ impl Values for Counting {
     }
 }
 
-/// Who adds an API finds its fields here already, or makes the tables anew (`client/src/schema/messages.py`).
+/// If this fails for a new API, regenerate the schemas with `client/src/schema/messages.py`.
 #[test]
-fn every_version_that_is_served_can_be_built_and_its_answer_read() {
+fn every_supported_api_version_round_trips() {
     for api in &APIS {
         for (what, message) in [
             ("request", MESSAGES.request(api.key)),
@@ -58,7 +58,7 @@ fn every_version_that_is_served_can_be_built_and_its_answer_read() {
             );
             for version in api.min..=api.max {
                 assert!(message.versions.contains(&version), "{} {version}", api.name);
-                let mut values = Counting::default();
+                let mut values = SequentialValues::default();
                 let bytes = write(message, version, &mut values);
                 let mut told = Vec::new();
                 let read = read(message, version, &bytes, |_, value| told.push(value));
@@ -70,9 +70,9 @@ fn every_version_that_is_served_can_be_built_and_its_answer_read() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
+fn rejects_truncated_message_and_trailing_bytes() {
     let message = MESSAGES.response(12).unwrap();
-    let whole = write(message, 4, &mut Counting::default());
+    let whole = write(message, 4, &mut SequentialValues::default());
     assert_eq!(read(message, 4, &whole, |_, _| ()), Ok(()));
     assert!(read(message, 4, &whole[..whole.len() - 1], |_, _| ()).is_err());
     let longer = [&whole[..], &[0]].concat();
@@ -82,15 +82,23 @@ fn what_does_not_fit_is_refused() {
     );
 }
 
-/// The broker's own look at a message goes by the same table, and must end where the message does.
+/// The broker's own validation uses the same schemas, and must consume exactly the whole message.
 #[test]
-fn the_broker_takes_a_whole_message_and_no_part_of_one() {
+fn broker_rejects_truncated_messages_and_huge_array_lengths() {
     use broker::wire::schema::{check_request, check_response};
     for api in &APIS {
         let key = api.key;
         for version in api.min..=api.max {
-            let request = write(MESSAGES.request(key).unwrap(), version, &mut Counting::default());
-            let response = write(MESSAGES.response(key).unwrap(), version, &mut Counting::default());
+            let request = write(
+                MESSAGES.request(key).unwrap(),
+                version,
+                &mut SequentialValues::default(),
+            );
+            let response = write(
+                MESSAGES.response(key).unwrap(),
+                version,
+                &mut SequentialValues::default(),
+            );
             let of_request = |bytes: &[u8]| check_request(key, version, bytes, usize::MAX);
             let of_response = |bytes: &[u8]| check_response(key, version, bytes);
             assert_eq!(of_request(&request), Ok(()), "{} {version}", api.name);
@@ -99,13 +107,17 @@ fn the_broker_takes_a_whole_message_and_no_part_of_one() {
             assert_eq!(part, None, "{} {version}", api.name);
             let part = (0..response.len()).find(|len| of_response(&response[..*len]).is_ok());
             assert_eq!(part, None, "{} {version}", api.name);
-            for claim in MESSAGES.request(key).unwrap().claims(version, &mut Counting::default()) {
+            for claim in MESSAGES
+                .request(key)
+                .unwrap()
+                .claims(version, &mut SequentialValues::default())
+            {
                 assert!(of_request(&claim).is_err(), "{} {version}", api.name);
             }
             for claim in MESSAGES
                 .response(key)
                 .unwrap()
-                .claims(version, &mut Counting::default())
+                .claims(version, &mut SequentialValues::default())
             {
                 assert!(of_response(&claim).is_err(), "{} {version}", api.name);
             }

@@ -1,25 +1,25 @@
-//! Builds a message.
+//! Encodes a message from its schema.
 
 use super::{Field, Kind, Message, Value, split};
 
-/// Where values come from.
+/// Supplies the field values of a message.
 pub trait Values {
-    /// Whether a field that may be null is.
+    /// Whether to write null for a nullable field.
     fn is_null(&mut self, field: &Field) -> bool;
-    /// Whether a tagged field is there.
+    /// Whether to include a tagged field.
     fn is_there(&mut self, field: &Field) -> bool;
     /// How many elements an array has.
     fn count(&mut self, field: &Field) -> usize;
-    /// A value of the field's type, or of its elements': what does not fit counts as zero, or empty.
+    /// A value for the field or one of its elements. A value of the wrong type is written as zero or empty.
     fn value(&mut self, field: &Field) -> Value;
 }
 
-/// The bytes of a message at a version.
+/// Encodes a message at the given version.
 pub fn write(message: &Message, version: i16, values: &mut impl Values) -> Vec<u8> {
     write_with_counts(message, version, values).0
 }
 
-/// The bytes of a message at a version, and where in them the counts of its arrays stand.
+/// Encodes a message, and also returns the byte positions of its array lengths.
 pub fn write_with_counts(message: &Message, version: i16, values: &mut impl Values) -> (Vec<u8>, Vec<usize>) {
     let mut writer = Writer {
         bytes: Vec::new(),
@@ -101,7 +101,7 @@ impl Writer {
                     Value::Text(text) => text,
                     _ => String::new(),
                 };
-                // A length of two bytes.
+                // The length must fit in an int16.
                 let text = text.get(..text.len().min(i16::MAX as usize)).unwrap_or_default();
                 self.length(Some(text.len()), true);
                 self.bytes.extend_from_slice(text.as_bytes());

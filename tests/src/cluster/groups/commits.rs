@@ -1,6 +1,7 @@
-//! The offsets that members commit, in time or late, and what a coordinator may make of them.
+//! Members' offset commits, timely or delayed, and checks of how the coordinator handles them.
 //!
-//! A commit gets its offset when it reaches a coordinator, each a larger one: so what is later in the log is larger, whoever has sent it.
+//! A commit is assigned an increasing offset when it reaches a coordinator, so offsets increase in log order,
+//! regardless of the sender.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -10,26 +11,26 @@ use kafka_protocol::protocol::StrBytes;
 use weir_coordinator::group::Response;
 
 use super::protocol::{Protocol, Unit};
-use super::roll::Moment;
-use super::wire::{Late, coordinators};
-use super::{Handler, READ, Stage};
+use super::roll::LogicalTime;
+use super::wire::{OnTimeout, offsets_partition};
+use super::{Handler, SUBSCRIBED, Stage};
 use crate::cluster::handler::result_of;
 use crate::cluster::offsets;
 use crate::simulation::Broken;
 
-const STALE: &str = "a commit with a stale epoch is refused";
-const STAYS: &str = "a member's offset that was acknowledged stays until a later one";
-/// The first with the epochs of members.
+const REJECTS_STALE_EPOCH: &str = "a commit with a stale epoch is refused";
+const DURABLE: &str = "a member's offset that was acknowledged stays until a later one";
+/// The first OffsetCommit version with member epochs.
 const VERSION: i16 = 9;
 
-/// What a member sends.
+/// A member's offset commit.
 pub(super) struct Commit {
     pub(super) protocol: &'static dyn Protocol,
     pub(super) member: Rc<str>,
     pub(super) epoch: i32,
     pub(super) unit: Unit,
-    /// When it was given the partition.
-    pub(super) held_since: Moment,
+    /// When the partition was assigned to the member.
+    pub(super) held_since: LogicalTime,
 }
 
 /// A group, a topic, and the index of a partition.
@@ -37,52 +38,51 @@ type Key = (&'static str, &'static str, i32);
 
 #[derive(Debug, Default)]
 struct Offsets {
-    /// Those that may be shown.
+    /// The offsets that OffsetFetch may return.
     sent: BTreeSet<i64>,
-    /// The highest that was acknowledged, or shown.
-    least: Option<i64>,
+    /// The highest offset acknowledged or fetched so far.
+    floor: Option<i64>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Commits(BTreeMap<Key, Offsets>);
 
 impl Commits {
-    /// Whether a group has committed anything since the ledger gave this number.
-    pub(super) fn has_one_after(&self, protocol: &dyn Protocol, number: u64) -> bool {
+    /// Whether the group has committed an offset since the ledger issued sequence number `number`.
+    pub(super) fn has_commit_after(&self, protocol: &dyn Protocol, number: u64) -> bool {
         let mut own = self.0.iter().filter(|((group, ..), _)| *group == protocol.group());
-        own.any(|(_, offsets)| offsets.least > Some(number as i64))
+        own.any(|(_, offsets)| offsets.floor > Some(number as i64))
     }
 
-    fn of(&mut self, key: Key) -> &mut Offsets {
+    fn entry(&mut self, key: Key) -> &mut Offsets {
         self.0.entry(key).or_default()
     }
 
-    /// A coordinator has answered `shown` to who asked when `least` was known.
-    fn show(&mut self, key: Key, shown: Option<i64>, least: Option<i64>) -> Result<(), Broken> {
-        let offsets = self.of(key);
-        if shown < least {
-            return Err(Broken::new(STAYS, format!("{key:?} has {shown:?} after {least:?}")));
+    /// Checks a fetched offset against `floor`, the lower bound when the request was sent.
+    fn check_fetched(&mut self, key: Key, found: Option<i64>, floor: Option<i64>) -> Result<(), Broken> {
+        let offsets = self.entry(key);
+        if found < floor {
+            return Err(Broken::new(DURABLE, format!("{key:?} has {found:?} after {floor:?}")));
         }
-        if shown.is_some_and(|shown| !offsets.sent.contains(&shown)) {
-            return Err(Broken::new(STALE, format!("{key:?} has {shown:?}")));
+        if found.is_some_and(|found| !offsets.sent.contains(&found)) {
+            return Err(Broken::new(REJECTS_STALE_EPOCH, format!("{key:?} has {found:?}")));
         }
-        offsets.least = offsets.least.max(shown);
+        offsets.floor = offsets.floor.max(found);
         Ok(())
     }
 }
 
-/// Sends a commit after a while, once.
+/// Sends a commit after a delay, without retries.
 pub(super) async fn commit(stage: Rc<Stage>, commit: Commit, after_ms: u64) {
     stage.sleep(after_ms).await;
     let serve = async move |handler: &Handler<'_>| handler.commit_for_member(&commit).await;
     _ = stage
-        .ask(stage.find_leader(&coordinators()), Late::Arrives, serve)
+        .request(stage.find_leader(&offsets_partition()), OnTimeout::Deliver, serve)
         .await;
 }
 
-/// Asks for one offset after the other, and in the end for all.
-pub(super) async fn watch(stage: Rc<Stage>) {
+/// Keeps fetching random committed offsets, and fetches all of them at the end of the run.
+pub(super) async fn poll_offsets(stage: Rc<Stage>) {
     let keys = || stage.ledger.borrow().commits.0.keys().copied().collect::<Vec<_>>();
     while !stage.is_closing.get() {
         stage.sleep(stage.between(10, 100)).await;
@@ -97,16 +97,16 @@ pub(super) async fn watch(stage: Rc<Stage>) {
     }
 }
 
-/// Whether it was answered.
+/// Returns whether the request succeeded.
 async fn fetch(stage: &Rc<Stage>, key: Key) -> bool {
-    let least = stage.ledger.borrow_mut().commits.of(key).least;
+    let floor = stage.ledger.borrow_mut().commits.entry(key).floor;
     let serve = async move |handler: &Handler<'_>| handler.fetch_for_member(key).await;
-    let coordinator = stage.find_leader(&coordinators());
-    let Ok(shown) = stage.ask(coordinator, Late::IsLost, serve).await else {
+    let coordinator = stage.find_leader(&offsets_partition());
+    let Ok(found) = stage.request(coordinator, OnTimeout::Drop, serve).await else {
         return false;
     };
     stage.count("offsets of members asked for");
-    stage.check(|ledger| ledger.commits.show(key, (shown >= 0).then_some(shown), least));
+    stage.check(|ledger| ledger.commits.check_fetched(key, (found >= 0).then_some(found), floor));
     true
 }
 
@@ -117,25 +117,28 @@ impl Handler<'_> {
         } = *commit;
         let (stage, member, group) = (self.stage, &*commit.member, protocol.group());
         let image = self.host().node.image();
-        // The offsets of the topic that comes and goes are removed with it.
+        // Skip the transient topic, whose offsets are deleted with it.
         let is_it = |name: &&str| image.topic(name).is_some_and(|topic| topic.id == unit.topic);
-        let topic = READ.into_iter().find(is_it).ok_or(ResponseError::UnknownTopicId)?;
+        let topic = SUBSCRIBED
+            .into_iter()
+            .find(is_it)
+            .ok_or(ResponseError::UnknownTopicId)?;
         drop(image);
         let coordinator = self.coordinator(protocol)?;
-        let sight = self.look(protocol, &coordinator)?;
-        let (key, offset) = ((group, topic, unit.index), sight.moment.1 as i64);
-        // An earlier epoch will do for what the member has held ever since (KIP-1251).
-        let has_passed_on = stage
+        let view = self.observe_group(protocol, &coordinator)?;
+        let (key, offset) = ((group, topic, unit.index), view.moment.1 as i64);
+        // An older epoch is valid for a partition that the member has owned ever since (KIP-1251).
+        let was_reassigned = stage
             .ledger
             .borrow_mut()
-            .roll(protocol)
-            .has_passed_on(member, unit, commit.held_since);
-        let known = sight.members.get(member);
-        let is_stale = known.is_none_or(|known| *known < epoch || (*known > epoch && has_passed_on));
+            .roster(protocol)
+            .was_reassigned(member, unit, commit.held_since);
+        let known = view.members.get(member);
+        let is_stale = known.is_none_or(|known| *known < epoch || (*known > epoch && was_reassigned));
         if !is_stale {
-            stage.ledger.borrow_mut().commits.of(key).sent.insert(offset);
+            stage.ledger.borrow_mut().commits.entry(key).sent.insert(offset);
         }
-        let mut request = offsets::commit(group, offset)
+        let mut request = offsets::commit_request(group, offset)
             .with_member_id(member.to_owned().into())
             .with_generation_id_or_member_epoch(epoch);
         let named = &mut request.topics[0];
@@ -144,11 +147,11 @@ impl Handler<'_> {
         let answer = coordinator.call_for(group, |shard, token, now| {
             shard.offset_commit(token, VERSION, &request, now)
         });
-        let Response::OffsetCommit(response) = self.received(answer?).await? else {
+        let Response::OffsetCommit(response) = self.await_response(answer?).await? else {
             unreachable!("a commit is answered as one");
         };
         let result = result_of(response.topics[0].partitions[0].error_code);
-        stage.say(format!(
+        stage.trace(format!(
             "{member} of epoch {epoch} commits {offset} for {key:?}: {result:?}"
         ));
         match result {
@@ -159,11 +162,11 @@ impl Handler<'_> {
         }
         result?;
         stage.check(|ledger| {
-            let offsets = ledger.commits.of(key);
-            offsets.least = offsets.least.max(Some(offset));
-            let what = || format!("{member} of epoch {epoch} commits for {key:?} in {sight:?}");
+            let offsets = ledger.commits.entry(key);
+            offsets.floor = offsets.floor.max(Some(offset));
+            let what = || format!("{member} of epoch {epoch} commits for {key:?} in {view:?}");
             if is_stale {
-                Err(Broken::new(STALE, what()))
+                Err(Broken::new(REJECTS_STALE_EPOCH, what()))
             } else {
                 Ok(())
             }
@@ -173,12 +176,12 @@ impl Handler<'_> {
 
     async fn fetch_for_member(&self, (group, topic, index): Key) -> Result<i64, ResponseError> {
         let coordinator = self.host().coordinators.find(group)?;
-        let mut request = offsets::question(group);
+        let mut request = offsets::fetch_request(group);
         for named in request.topics.iter_mut().flatten() {
             (named.name, named.partition_indexes) = (StrBytes::from_static_str(topic).into(), vec![index]);
         }
         let answer = coordinator.call(|shard, token, now| shard.offset_fetch(token, &request, false, now));
-        let Response::OffsetFetch(response) = self.received(answer?).await? else {
+        let Response::OffsetFetch(response) = self.await_response(answer?).await? else {
             unreachable!("a question is answered as one");
         };
         result_of(response.error_code)?;

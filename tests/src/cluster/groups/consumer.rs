@@ -1,4 +1,4 @@
-//! The words of a consumer group (KIP-848), and what `weir_kafka::api::consumer_group_heartbeat` does with them.
+//! The consumer group protocol (KIP-848). Mirrors `weir_kafka::api::consumer_group_heartbeat`.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,18 @@ use kafka_protocol::protocol::StrBytes;
 use weir_coordinator::coordinator::{Answer, Coordinator};
 use weir_coordinator::group::{CheckedHeartbeat, ConsumerConfig, Response, Shard};
 
-use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
-use super::{READ, REBALANCE_MS, Stage};
-use crate::cluster::admin::PASSING;
+use super::protocol::{CLIENT, Heartbeat, HeartbeatReply, Protocol, Subscription, Unit};
+use super::{REBALANCE_MS, SUBSCRIBED, Stage};
+use crate::cluster::admin::TRANSIENT;
 use crate::cluster::handler::result_of;
 
 const GROUP: &str = "consumers";
-/// It matches the topics that stay.
+/// Matches the permanent topics.
 const REGEX: &str = "a|q.*";
-/// The manners of a wish: there are more, which name their topics and no assignor.
+/// Values of `Subscription::variant`. Any other value subscribes by topic name, with the default assignor.
 const BY_REGEX: u64 = 0;
 const BY_RANGE: u64 = 1;
 
-/// See the module.
 pub(super) struct Consumer;
 
 impl Protocol for Consumer {
@@ -33,19 +32,19 @@ impl Protocol for Consumer {
         true
     }
 
-    fn wish(&self, stage: &Stage) -> Wish {
-        let manner = stage.between(0, 4);
-        let mut topics = READ.to_vec();
-        if manner != BY_REGEX {
-            topics.push(PASSING);
+    fn random_subscription(&self, stage: &Stage) -> Subscription {
+        let variant = stage.between(0, 4);
+        let mut topics = SUBSCRIBED.to_vec();
+        if variant != BY_REGEX {
+            topics.push(TRANSIENT);
             if stage.percent(40) {
                 topics.remove(stage.between(0, 2) as usize);
             }
         }
-        Wish { topics, manner }
+        Subscription { topics, variant }
     }
 
-    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError> {
+    fn submit(&self, coordinator: &Coordinator, beat: &Heartbeat) -> Result<Answer, ResponseError> {
         let request = request(beat);
         let checked = CheckedHeartbeat::new(&request, CLIENT, &ConsumerConfig::default()).expect("it makes sense");
         let mut lookup = None;
@@ -59,7 +58,7 @@ impl Protocol for Consumer {
         answer
     }
 
-    fn read(&self, response: Response) -> Result<Told, ResponseError> {
+    fn parse_response(&self, response: Response) -> Result<HeartbeatReply, ResponseError> {
         let Response::ConsumerGroupHeartbeat(response) = response else {
             unreachable!("a heartbeat is answered as one");
         };
@@ -69,7 +68,7 @@ impl Protocol for Consumer {
             let units = topics.flat_map(|topic| Unit::all(topic.topic_id, &topic.partitions, false));
             units.collect()
         });
-        Ok(Told {
+        Ok(HeartbeatReply {
             epoch: response.member_epoch,
             interval_ms: response.heartbeat_interval_ms,
             assigned,
@@ -83,7 +82,7 @@ impl Protocol for Consumer {
     }
 }
 
-fn request(beat: &Beat) -> ConsumerGroupHeartbeatRequest {
+fn request(beat: &Heartbeat) -> ConsumerGroupHeartbeatRequest {
     let owned = beat.owned.as_ref().map(|owned| {
         let topic = |unit: &Unit| {
             TopicPartitions::default()
@@ -98,13 +97,13 @@ fn request(beat: &Beat) -> ConsumerGroupHeartbeatRequest {
         .with_instance_id(beat.instance.clone().map(Into::into))
         .with_member_epoch(beat.epoch)
         .with_topic_partitions(owned);
-    let Some(Wish { topics, manner }) = &beat.wish else {
+    let Some(Subscription { topics, variant }) = &beat.subscription else {
         return request;
     };
-    let named = topics.iter().filter(|_| *manner != BY_REGEX);
+    let named = topics.iter().filter(|_| *variant != BY_REGEX);
     request
         .with_rebalance_timeout_ms(REBALANCE_MS as i32)
         .with_subscribed_topic_names(Some(named.map(|name| StrBytes::from_static_str(name).into()).collect()))
-        .with_subscribed_topic_regex(Some(if *manner == BY_REGEX { REGEX } else { "" }.into()))
-        .with_server_assignor((*manner == BY_RANGE).then(|| "range".into()))
+        .with_subscribed_topic_regex(Some(if *variant == BY_REGEX { REGEX } else { "" }.into()))
+        .with_server_assignor((*variant == BY_RANGE).then(|| "range".into()))
 }

@@ -1,10 +1,11 @@
-//! The groups that the coordinator assigns for, under all faults of the cluster.
+//! Simulates groups with server-side assignment under all cluster faults.
 //!
-//! Coordinators, their records and the cleaner are the broker's own. A [`member`] sends heartbeats over a simulated [`wire`], in the words
-//! of its [`protocol`], and tells its group's [`roll`] what it holds. That, and [`commits`] for offsets, know what cannot be. When the
-//! faults are over everything has to be assigned; when the members are gone their groups have to become empty.
+//! The coordinators, their records and the log cleaner are the real code. A [`member`] sends its [`protocol`]'s
+//! heartbeats over a simulated [`wire`]. [`roll`] checks partition ownership, and [`commits`] checks offsets. After the
+//! faults end, every partition must be assigned. After the members disappear, their groups must become empty.
 //!
-//! A run has a [`consumer`] group, a [`streams`] group, and a [`share`] group, whose members also take records and acknowledge them.
+//! A run has a [`consumer`] group, a [`streams`] group, and a [`share`] group, whose members also acquire and
+//! acknowledge records.
 
 mod commits;
 mod consumer;
@@ -23,36 +24,35 @@ use uuid::Uuid;
 use weir_coordinator::group::{Bounded, GroupConfig};
 
 use super::admin::FIRST_TOPIC_ID;
-use super::stage::{Host, TURN_MS, Tasks};
+use super::stage::{Host, POLL_INTERVAL_MS, Tasks};
 use super::world::{Event, World};
 use crate::simulation::Broken;
 use commits::Commits;
 use member::Member;
 use protocol::Protocol;
-use roll::Roll;
+use roll::Roster;
 
 type Stage = super::stage::Stage<Ledger>;
 type Handler<'a> = super::handler::Handler<'a, Ledger>;
 
-/// The topics that members read, beside the one that comes and goes. Only the first has records.
-const READ: [&str; 2] = ["a", "quiet"];
-/// The topics of such a run, and how many partitions each has.
+/// The permanent topics that members subscribe to. Only the first has records.
+const SUBSCRIBED: [&str; 2] = ["a", "quiet"];
+/// The topics of a run with groups, and their partition counts.
 pub(super) const TOPICS: [(&str, i32); 4] = [
-    (READ[0], 2),
-    (READ[1], 1),
+    (SUBSCRIBED[0], 2),
+    (SUBSCRIBED[1], 1),
     (CONSUMER_OFFSETS_TOPIC, 1),
     (SHARE_GROUP_STATE_TOPIC, 1),
 ];
-/// There is one group of each.
+/// There is one group per protocol.
 const PROTOCOLS: [&dyn Protocol; 3] = [&consumer::Consumer, &share::Share, &streams::Streams];
-/// So many members a group has, beside those that come for a while.
+/// Members per group, not counting short-lived members.
 const MEMBERS: usize = 3;
 const SESSION_MS: u64 = 1_200;
 const HEARTBEAT_MS: u64 = 120;
-/// So long a member may take to give something up.
+/// The rebalance timeout: how long a member may take to revoke a partition.
 const REBALANCE_MS: u64 = 1_000;
 
-/// What the coordinators obey.
 pub(super) fn config() -> GroupConfig {
     let fixed = |ms: u64| Bounded {
         default_ms: ms as i32,
@@ -77,28 +77,28 @@ pub(super) fn config() -> GroupConfig {
     config
 }
 
-/// The id of a topic that stays.
+/// The id of a permanent topic.
 fn topic_id(name: &str) -> Uuid {
-    let place = TOPICS.iter().position(|(topic, _)| *topic == name);
-    Uuid::from_u128(FIRST_TOPIC_ID + place.expect("it stays") as u128)
+    let index = TOPICS.iter().position(|(topic, _)| *topic == name);
+    Uuid::from_u128(FIRST_TOPIC_ID + index.expect("it stays") as u128)
 }
 
-/// What clients have done and been told.
+/// The history of the clients' requests and responses.
 #[derive(Default)]
 struct Ledger {
-    /// By the names of the groups.
-    rolls: BTreeMap<&'static str, Roll>,
+    /// Keyed by group id.
+    rosters: BTreeMap<&'static str, Roster>,
     commits: Commits,
     queues: share::Queues,
-    /// The newest epoch in which a node has led the coordinators' partition.
+    /// The highest leader epoch observed for the coordinator's partition.
     newest_epoch: i32,
-    /// Counts members and requests.
+    /// Sequence counter for members and requests.
     last_number: u64,
 }
 
 impl Ledger {
-    fn roll(&mut self, protocol: &dyn Protocol) -> &mut Roll {
-        self.rolls.entry(protocol.group()).or_default()
+    fn roster(&mut self, protocol: &dyn Protocol) -> &mut Roster {
+        self.rosters.entry(protocol.group()).or_default()
     }
 
     fn next_number(&mut self) -> u64 {
@@ -107,76 +107,80 @@ impl Ledger {
     }
 }
 
-/// All that a run has for them.
-pub(super) struct Assigned {
+/// The state and tasks of the group clients.
+pub(super) struct GroupWorkload {
     stage: Rc<Stage>,
     tasks: Tasks,
 }
 
-impl Assigned {
+impl GroupWorkload {
     pub(super) fn new(seed: u64) -> Self {
         let stage = Stage::new(seed, Ledger::default());
         for protocol in PROTOCOLS {
-            for place in 0..MEMBERS {
-                Member::start(&stage, protocol, Some(place), stage.between(0, 1_500));
+            for slot in 0..MEMBERS {
+                Member::start(&stage, protocol, Some(slot), stage.between(0, 1_500));
             }
-            stage.spawn(None, member::start_passers_by(stage.clone(), protocol));
+            stage.spawn(None, member::spawn_short_lived(stage.clone(), protocol));
         }
-        stage.spawn(None, commits::watch(stage.clone()));
+        stage.spawn(None, commits::poll_offsets(stage.clone()));
         share::start(&stage);
-        Assigned {
+        GroupWorkload {
             stage,
             tasks: Tasks::default(),
         }
     }
 
-    /// For who has to find out why something hangs.
+    /// Describes the groups, for debugging liveness failures.
     pub(super) fn state(&self) -> String {
         let ledger = self.stage.ledger.borrow();
-        let rolls = ledger.rolls.iter().map(|(group, roll)| format!("{group}: {roll}"));
-        rolls.chain([ledger.queues.state()]).collect::<Vec<_>>().join("\n")
+        let rosters = ledger.rosters.iter().map(|(group, roll)| format!("{group}: {roll}"));
+        rosters.chain([ledger.queues.state()]).collect::<Vec<_>>().join("\n")
     }
 
     pub(super) fn end_process(&mut self, id: i32) {
         self.tasks.end_process(&self.stage, id);
     }
 
-    fn turn(&mut self, hosts: &[Host]) {
+    fn tick(&mut self, hosts: &[Host]) {
         let stage = &self.stage;
         for host in hosts {
-            let epoch = host.partition(&wire::coordinators()).and_then(|it| it.leader_epoch());
+            let epoch = host
+                .partition(&wire::offsets_partition())
+                .and_then(|it| it.leader_epoch());
             let newest = &mut stage.ledger.borrow_mut().newest_epoch;
             *newest = epoch.unwrap_or(0).max(*newest);
-            if !host.is_paused && stage.now.get().is_multiple_of(5 * TURN_MS) {
+            if !host.is_paused && stage.now.get().is_multiple_of(5 * POLL_INTERVAL_MS) {
                 host.coordinators.tick();
             }
         }
-        self.tasks.turn(stage, hosts);
-        share::note_dead_letters(stage);
+        self.tasks.poll_all(stage, hosts);
+        share::collect_dead_letters(stage);
     }
 }
 
 impl World {
-    /// See [`Event::Consume`].
-    pub(super) fn consume(&mut self) -> Result<(), Broken> {
-        let Some(stage) = self.assigned.as_ref().map(|it| it.stage.clone()) else {
+    /// Handles [`Event::TickGroups`].
+    pub(super) fn tick_groups(&mut self) -> Result<(), Broken> {
+        let Some(stage) = self.group_workload.as_ref().map(|it| it.stage.clone()) else {
             return Ok(());
         };
-        let hosts = self.set_stage(&stage);
-        self.assigned.as_mut().expect("just seen").turn(&hosts);
+        let hosts = self.prepare_poll(&stage);
+        self.group_workload.as_mut().expect("just seen").tick(&hosts);
         drop(hosts);
-        self.clear_stage(&stage, Event::Consume)
+        self.finish_poll(&stage, Event::TickGroups)
     }
 
-    /// All has to be assigned and used. Then the members go without a word, and the coordinator has to find that out.
+    /// Waits until all partitions are assigned and consumed. The members then vanish without leaving, and the
+    /// coordinator must expire them.
     pub(super) fn close_groups(&mut self) -> Result<(), Broken> {
-        let Some(stage) = self.assigned.as_ref().map(|it| it.stage.clone()) else {
+        let Some(stage) = self.group_workload.as_ref().map(|it| it.stage.clone()) else {
             return Ok(());
         };
         self.wait_until("not all is assigned", |world| {
             let ledger = stage.ledger.borrow();
             let image = world.controller().map(|controller| controller.image());
-            let is_served = |image: &_, it: &dyn Protocol| ledger.rolls[it.group()].is_all_assigned(image, it.shares());
+            let is_served =
+                |image: &_, it: &dyn Protocol| ledger.rosters[it.group()].is_all_assigned(image, it.shares());
             image.is_some_and(|image| PROTOCOLS.iter().all(|it| is_served(&image, *it)))
         })?;
         let before = stage.ledger.borrow().last_number;
@@ -184,12 +188,12 @@ impl World {
             let ledger = stage.ledger.borrow();
             PROTOCOLS
                 .iter()
-                .all(|it| it.shares() || ledger.commits.has_one_after(*it, before))
+                .all(|it| it.shares() || ledger.commits.has_commit_after(*it, before))
         })?;
         self.drain_queues(&stage)?;
         stage.is_closing.set(true);
         self.wait_until("a member that is gone stays in its group", |world| {
-            world.assigned.as_ref().is_some_and(|it| it.tasks.is_empty()) && world.are_groups_empty()
+            world.group_workload.as_ref().is_some_and(|it| it.tasks.is_empty()) && world.are_groups_empty()
         })
     }
 

@@ -1,4 +1,4 @@
-//! What the kinds of groups have in common, and what each says in its own words.
+//! A common interface to the consumer, share and streams group protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -9,15 +9,15 @@ use uuid::Uuid;
 use weir_coordinator::coordinator::{Answer, Coordinator};
 use weir_coordinator::group::{Client, Response, Shard};
 
-use super::roll::Sight;
+use super::roll::GroupView;
 use super::{Handler, Stage};
 
-/// What is assigned: a partition, or the task that reads it.
+/// A unit of assignment: a partition, or the streams task that reads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Unit {
     pub(super) topic: Uuid,
     pub(super) index: i32,
-    /// Others may have it, too: it is a share group's, or a standby.
+    /// Whether several members may own the unit, as with share groups and standby tasks.
     pub(super) is_shared: bool,
 }
 
@@ -31,34 +31,32 @@ impl Unit {
     }
 }
 
-/// Who all members say that they are.
+/// The client identity of all members.
 pub(super) const CLIENT: Client<'static> = Client {
     id: "simulated",
     host: "/127.0.0.1",
     api_version: 1,
 };
 
-/// What a member wants.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Wish {
+pub(super) struct Subscription {
     pub(super) topics: Vec<&'static str>,
-    /// Which of its protocol's ways it takes to say so.
-    pub(super) manner: u64,
+    /// Selects a protocol-specific way to subscribe.
+    pub(super) variant: u64,
 }
 
-/// A heartbeat. What is `None` is as it was.
+/// A heartbeat request. `None` means unchanged.
 #[derive(Debug, Clone)]
-pub(super) struct Beat {
+pub(super) struct Heartbeat {
     pub(super) member: Rc<str>,
     pub(super) instance: Option<String>,
     pub(super) epoch: i32,
-    pub(super) wish: Option<Wish>,
+    pub(super) subscription: Option<Subscription>,
     pub(super) owned: Option<BTreeSet<Unit>>,
 }
 
-/// Its answer.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct HeartbeatReply {
     pub(super) epoch: i32,
     pub(super) interval_ms: i32,
     pub(super) assigned: Option<BTreeSet<Unit>>,
@@ -75,50 +73,59 @@ pub(super) trait Protocol {
     fn shares(&self) -> bool {
         false
     }
-    /// Starts what else a member does for as long as it lives.
-    fn set_to_work(&self, _: &Rc<Stage>, _member: &Rc<str>) {}
-    fn wish(&self, stage: &Stage) -> Wish;
-    /// Does what the API's handler does, up to where that waits.
-    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError>;
-    fn read(&self, response: Response) -> Result<Told, ResponseError>;
+    /// Starts the member's background tasks, if any.
+    fn spawn_tasks(&self, _: &Rc<Stage>, _member: &Rc<str>) {}
+    fn random_subscription(&self, stage: &Stage) -> Subscription;
+    /// Submits the heartbeat as the API handler does, without waiting for the response.
+    fn submit(&self, coordinator: &Coordinator, beat: &Heartbeat) -> Result<Answer, ResponseError>;
+    fn parse_response(&self, response: Response) -> Result<HeartbeatReply, ResponseError>;
     /// The members that a coordinator describes, and their epochs.
     fn members(&self, shard: &Shard) -> BTreeMap<String, i32>;
 }
 
 impl Handler<'_> {
     /// Serves a heartbeat.
-    pub(super) async fn heartbeat(&self, protocol: &dyn Protocol, beat: &Beat) -> Result<(Told, Sight), ResponseError> {
+    pub(super) async fn heartbeat(
+        &self,
+        protocol: &dyn Protocol,
+        beat: &Heartbeat,
+    ) -> Result<(HeartbeatReply, GroupView), ResponseError> {
         let coordinator = self.coordinator(protocol)?;
-        let answer = protocol.hand_over(&coordinator, beat)?;
-        let sight = self.look(protocol, &coordinator)?;
-        let told = protocol.read(self.received(answer).await?)?;
-        if sight.is_deposed {
+        let answer = protocol.submit(&coordinator, beat)?;
+        let view = self.observe_group(protocol, &coordinator)?;
+        let reply = protocol.parse_response(self.await_response(answer).await?)?;
+        if view.is_deposed {
             self.stage.count("heartbeats that a deposed coordinator answered");
-        } else if told.assigned.is_some() && self.stage.mishap(1) && self.stage.percent(30) {
+        } else if reply.assigned.is_some() && self.stage.fault_chance(1) && self.stage.percent(30) {
             self.stage.to_depose.set(Some((self.id, coordinator.partition().id)));
         }
-        Ok((told, sight))
+        Ok((reply, view))
     }
 
     pub(super) fn coordinator(&self, protocol: &dyn Protocol) -> Result<Arc<Coordinator>, ResponseError> {
         self.host().coordinators.find(protocol.group())
     }
 
-    /// Who is in the group now. No client sees this: it is for the checks.
-    pub(super) fn look(&self, protocol: &dyn Protocol, coordinator: &Coordinator) -> Result<Sight, ResponseError> {
+    /// The group's current membership. For invariant checks only; clients do not see it.
+    pub(super) fn observe_group(
+        &self,
+        protocol: &dyn Protocol,
+        coordinator: &Coordinator,
+    ) -> Result<GroupView, ResponseError> {
         let epoch = coordinator.partition().leader_epoch();
         let epoch = epoch.ok_or(ResponseError::NotCoordinator)?;
         let members = coordinator.read(|shard| protocol.members(shard))?;
-        let sight = {
+        let view = {
             let mut ledger = self.stage.ledger.borrow_mut();
-            Sight {
+            GroupView {
                 moment: (epoch, ledger.next_number()),
                 is_deposed: epoch < ledger.newest_epoch,
                 members,
             }
         };
         let now = self.stage.now.get();
-        self.stage.check(|ledger| ledger.roll(protocol).see(&sight, now));
-        Ok(sight)
+        self.stage
+            .check(|ledger| ledger.roster(protocol).check_members(&view, now));
+        Ok(view)
     }
 }

@@ -1,5 +1,5 @@
-//! The words of a streams group (KIP-1071). Its application has a subtopology for each topic that stays, under that topic's name, and
-//! each member is a process of its own.
+//! The streams group protocol (KIP-1071). The application has one subtopology per permanent topic, named after the
+//! topic. Each member has its own process id.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,12 @@ use kafka_protocol::ResponseError;
 use weir_coordinator::coordinator::{Answer, Coordinator};
 use weir_coordinator::group::{CheckedStreamsHeartbeat, Response, Shard};
 
-use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
-use super::{READ, REBALANCE_MS, Stage, topic_id};
+use super::protocol::{CLIENT, Heartbeat, HeartbeatReply, Protocol, Subscription, Unit};
+use super::{REBALANCE_MS, SUBSCRIBED, Stage, topic_id};
 use crate::cluster::handler::result_of;
 
 const GROUP: &str = "streams";
 
-/// See the module.
 pub(super) struct Streams;
 
 impl Protocol for Streams {
@@ -22,14 +21,14 @@ impl Protocol for Streams {
         GROUP
     }
 
-    fn wish(&self, _: &Stage) -> Wish {
-        Wish {
-            topics: READ.to_vec(),
-            manner: 0,
+    fn random_subscription(&self, _: &Stage) -> Subscription {
+        Subscription {
+            topics: SUBSCRIBED.to_vec(),
+            variant: 0,
         }
     }
 
-    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError> {
+    fn submit(&self, coordinator: &Coordinator, beat: &Heartbeat) -> Result<Answer, ResponseError> {
         let request = request(beat);
         let checked = CheckedStreamsHeartbeat::new(&request, CLIENT).expect("it makes sense");
         coordinator.call_for(GROUP, |shard, token, now| {
@@ -37,7 +36,7 @@ impl Protocol for Streams {
         })
     }
 
-    fn read(&self, response: Response) -> Result<Told, ResponseError> {
+    fn parse_response(&self, response: Response) -> Result<HeartbeatReply, ResponseError> {
         let Response::StreamsGroupHeartbeat(response) = response else {
             unreachable!("a heartbeat is answered as one");
         };
@@ -50,7 +49,7 @@ impl Protocol for Streams {
         };
         let lists = response.active_tasks.zip(response.standby_tasks);
         let assigned = lists.map(|(active, standby)| [units(&active, false), units(&standby, true)].concat());
-        Ok(Told {
+        Ok(HeartbeatReply {
             epoch: response.member_epoch,
             interval_ms: response.heartbeat_interval_ms,
             assigned: assigned.map(|units| units.into_iter().collect()),
@@ -64,12 +63,12 @@ impl Protocol for Streams {
     }
 }
 
-fn request(beat: &Beat) -> StreamsGroupHeartbeatRequest {
+fn request(beat: &Heartbeat) -> StreamsGroupHeartbeatRequest {
     let tasks = |is_standby: bool| {
         let units = beat.owned.as_ref()?.iter().filter(|unit| unit.is_shared == is_standby);
         let task = |unit: &Unit| {
             Some(TaskIds {
-                subtopology_id: READ.into_iter().find(|name| topic_id(name) == unit.topic)?.into(),
+                subtopology_id: SUBSCRIBED.into_iter().find(|name| topic_id(name) == unit.topic)?.into(),
                 partitions: vec![unit.index],
             })
         };
@@ -90,15 +89,15 @@ fn request(beat: &Beat) -> StreamsGroupHeartbeatRequest {
     }
 }
 
-/// The second has a state, whose changelog is the topic that it reads: so its task has a standby.
+/// The second subtopology is stateful, with its source topic as the changelog, so its task has a standby.
 fn topology() -> Topology {
-    let mut subtopologies = READ.map(|name| Subtopology {
+    let mut subtopologies = SUBSCRIBED.map(|name| Subtopology {
         subtopology_id: name.into(),
         source_topics: vec![name.into()],
         ..Subtopology::default()
     });
     subtopologies[1].state_changelog_topics = vec![TopicInfo {
-        name: READ[1].into(),
+        name: SUBSCRIBED[1].into(),
         ..TopicInfo::default()
     }];
     Topology {

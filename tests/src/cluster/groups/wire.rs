@@ -1,4 +1,4 @@
-//! Requests on their way: they and their answers are delayed and lost.
+//! The network between group clients and brokers. It delays and drops requests and responses.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -7,62 +7,61 @@ use kafka_protocol::ResponseError;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 
 use super::{Handler, Stage};
-use crate::cluster::stage::Place;
+use crate::cluster::stage::TopicPartition;
 
-/// So long a client waits for an answer.
-const PATIENCE_MS: u64 = 400;
+const REQUEST_TIMEOUT_MS: u64 = 400;
 
-/// A node, and its life.
+/// Node id and incarnation.
 pub(super) type Address = (i32, u64);
 
-/// What becomes of a request that is still on its way when its sender gives up.
+/// What happens to a request that is still in flight when its sender times out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Late {
-    /// It arrives all the same.
-    Arrives,
-    /// It is lost with its connection. Nothing in a heartbeat tells it from the one before, so the protocols rest on that.
-    IsLost,
+pub(super) enum OnTimeout {
+    Deliver,
+    /// The request is lost with its connection. The heartbeat protocols rely on this, because they cannot recognize a
+    /// stale heartbeat.
+    Drop,
 }
 
-/// Where all groups have their records.
-pub(super) fn coordinators() -> Place {
+/// The `__consumer_offsets` partition of all groups.
+pub(super) fn offsets_partition() -> TopicPartition {
     (CONSUMER_OFFSETS_TOPIC.into(), 0)
 }
 
 impl Stage {
-    /// One of the nodes that take themselves for a partition's leader.
-    pub(super) fn find_leader(&self, place: &Place) -> Option<Address> {
-        let leader = self.some_host(|host| host.partition(place).is_some_and(|it| it.leader_epoch().is_some()));
-        leader.map(|host| (host.id, host.life))
+    /// A random node that believes it leads the partition.
+    pub(super) fn find_leader(&self, tp: &TopicPartition) -> Option<Address> {
+        let leader = self.random_host(|host| host.partition(tp).is_some_and(|it| it.leader_epoch().is_some()));
+        leader.map(|host| (host.id, host.incarnation))
     }
 
-    /// A client has `serve` done on a node, and waits for the answer.
-    pub(super) async fn ask<T: 'static>(
+    /// Sends a client request, which runs `serve` on the node, and waits for the response.
+    pub(super) async fn request<T: 'static>(
         self: &Rc<Self>,
         to: Option<Address>,
-        late: Late,
+        on_timeout: OnTimeout,
         serve: impl AsyncFnOnce(&Handler<'_>) -> Result<T, ResponseError> + 'static,
     ) -> Result<T, ResponseError> {
-        let (id, life) = to.ok_or(ResponseError::NotLeaderOrFollower)?;
-        let answer = Rc::new(RefCell::new(None));
-        let (stage, asker) = (self.clone(), Rc::downgrade(&answer));
-        self.spawn(Some((id, life)), async move {
-            if !stage.travel(None).await || (late == Late::IsLost && asker.strong_count() == 0) {
+        let (id, incarnation) = to.ok_or(ResponseError::NotLeaderOrFollower)?;
+        let response = Rc::new(RefCell::new(None));
+        let (stage, caller) = (self.clone(), Rc::downgrade(&response));
+        self.spawn(Some((id, incarnation)), async move {
+            if !stage.transmit(None).await || (on_timeout == OnTimeout::Drop && caller.strong_count() == 0) {
                 return;
             }
-            let answer = serve(&Handler { stage: &stage, id }).await;
-            if stage.travel(None).await
-                && let Some(asker) = asker.upgrade()
+            let response = serve(&Handler { stage: &stage, id }).await;
+            if stage.transmit(None).await
+                && let Some(caller) = caller.upgrade()
             {
-                asker.replace(Some(answer));
+                caller.replace(Some(response));
             }
         });
-        let is_refused = || self.host(id).is_none_or(|host| host.life != life);
-        let look = || {
+        let is_refused = || self.host(id).is_none_or(|host| host.incarnation != incarnation);
+        let poll = || {
             let broken = || is_refused().then_some(Err(ResponseError::NetworkException));
-            answer.take().or_else(broken)
+            response.take().or_else(broken)
         };
-        let answer = self.within(PATIENCE_MS, look).await;
-        answer.unwrap_or(Err(ResponseError::RequestTimedOut))
+        let response = self.within(REQUEST_TIMEOUT_MS, poll).await;
+        response.unwrap_or(Err(ResponseError::RequestTimedOut))
     }
 }

@@ -1,5 +1,5 @@
-//! After the faults: writes resume; uploads, retention and compaction catch up; the disks shrink; garbage goes; and every replica, made
-//! leader, serves all that retention allows.
+//! The recovery phase: writes resume; uploads, retention and compaction catch up; local segments and unreferenced
+//! objects are deleted; and every replica, as leader, serves all retained records.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::faults::{HEALTHY, OUTAGE};
 use super::objects::UNKNOWN_TOPIC;
-use super::plan::{ENABLE, MAX_LAG, PASSING};
+use super::plan::{ENABLE, MAX_LAG, TRANSIENT};
 use super::settings::CHANGEABLE;
 use super::{Log, Tiering};
 use crate::cluster::admin::FIRST_TOPIC_ID;
@@ -19,38 +19,38 @@ use crate::cluster::world::World;
 use crate::simulation::{Broken, Random};
 
 const LIVENESS: &str = "liveness: without faults tiered storage catches up";
-const RELEASED: &str = "an idle cache frees all its memory";
+const CACHE_RELEASED: &str = "an idle cache frees all its memory";
 /// Longer than the longest pause between retries.
-const CALM_MS: u64 = 45_000;
+const LIVENESS_TIMEOUT_MS: u64 = 45_000;
 const STEP_MS: u64 = 100;
 /// Longer than the cache keeps anything.
 const IDLE_MS: u64 = 100_000;
 
-/// What has not happened yet.
-type Waiting = Result<(), String>;
+/// `Err` describes the condition that does not hold yet.
+type Readiness = Result<(), String>;
 
 impl World {
-    pub(super) fn calm_tiered(&mut self) -> Result<(), Broken> {
-        self.say(|| "calm".to_owned());
+    pub(super) fn run_tiered_recovery(&mut self) -> Result<(), Broken> {
+        self.trace(|| "calm".to_owned());
         self.is_faulty = false;
         self.heal_all();
         for member in &mut self.members {
             member.paused_until = member.paused_until.min(self.now + 1);
-            member.clock.set_right();
+            member.clock.clear_skew();
         }
-        // A corrupt replica would leave no majority to free the others.
-        if self.plan().fills_disks && self.members.iter().all(|it| !it.is_damaged) {
+        // With a corrupt replica, no majority would remain to free the full disks.
+        if self.plan().fills_disks && self.members.iter().all(|it| !it.is_corrupt) {
             self.fill_disks_during_outage(|_, random| {
                 [None, Some(24_000), Some(45_000), Some(105_000)][random.below(4) as usize]
             })?;
         }
-        let is_enabled = self.plan().tiers && (!self.plan().toggles || self.random.percent(50));
-        self.settle_until(|world| world.has_settings(is_enabled))?;
-        // A round makes garbage of what failed rounds have left.
+        let is_enabled = self.plan().tiers && (!self.plan().toggles_tiering || self.random.percent(50));
+        self.poll_until(|world| world.restore_settings(is_enabled))?;
+        // Objects left by failed upload rounds become collectable only after a successful round.
         let before = self.main_pointer();
-        // The settings are checked again, because the controller that had them may have been a deposed one.
-        self.settle_until(|world| {
-            world.has_settings(is_enabled)?;
+        // Check the settings again, because the first check may have read a deposed controller.
+        self.poll_until(|world| {
+            world.restore_settings(is_enabled)?;
             require(!is_enabled || world.main_pointer() != before, "no round ends")
         })?;
         self.await_writes("writes do not resume")?;
@@ -58,18 +58,18 @@ impl World {
         if self.options.rebalances {
             self.await_balance()?;
         }
-        let patient_until = self.now + CALM_MS / 2;
+        let give_up_at = self.now + LIVENESS_TIMEOUT_MS / 2;
         // Fetches leave the checksums of recent batches to the client, so the scrubber has to find the flipped bits.
-        for member in self.members.iter().filter(|it| it.is_damaged) {
+        for member in self.members.iter().filter(|it| it.is_corrupt) {
             member.disk.drop_cache();
             for node in member.node.iter().cycle().take(50) {
                 node.scrubber().run(1 << 20, 0);
             }
         }
-        self.settle_until(|world| {
-            world.has_settings(is_enabled)?;
-            if !is_enabled && world.now > patient_until {
-                world.give_up_remote_records();
+        self.poll_until(|world| {
+            world.restore_settings(is_enabled)?;
+            if !is_enabled && world.now > give_up_at {
+                world.delete_remote_only_records();
             }
             world.has_caught_up(is_enabled)
         })?;
@@ -87,29 +87,29 @@ impl World {
         if self.options.rebalances {
             self.await_balance()?;
         }
-        self.settle_until(|world| {
-            world.has_settings(true)?;
+        self.poll_until(|world| {
+            world.restore_settings(true)?;
             let (_, leader) = world.main_leader().ok_or("there is no leader")?;
             let active = leader.reader().segments().last().map(|it| it.base_offset());
             require(
                 leader.remote_pointer().map(|it| it.end()) >= active,
                 "a closed segment is not uploaded",
             )?;
-            require(world.are_equal(), "the replicas differ")
+            require(world.has_converged(), "the replicas differ")
         })?;
         self.tiering().is_producing = true;
         // As in a real log, a segment must be much larger than the journal's records about it.
         self.tiering().value_bytes = 6_000;
         self.tiering().store.set_faults(OUTAGE);
         let goal = self.main_log().model.end() + 100;
-        self.settle_until(|world| require(world.main_log().model.end() > goal, "an outage stops writes"))?;
-        // Nodes measure their disks once a second, and must not write their whole reserve before.
+        self.poll_until(|world| require(world.main_log().model.end() > goal, "an outage stops writes"))?;
+        // Nodes check free space once a second, and must not use up their reserve between checks.
         self.tiering().value_bytes = 0;
         self.await_writes("an outage stops writes")?;
         for (node, replica) in self.replicas_of(self.plan().topic) {
             if let Some(free) = free_bytes(&replica, &mut self.random) {
                 let id = node.meta().node_id;
-                self.note_fault(&format!("node {id} has {free} bytes free"), "a disk that stays small");
+                self.record_fault(&format!("node {id} has {free} bytes free"), "a disk that stays small");
                 self.member_mut(id).fill_disk(free);
             }
         }
@@ -122,19 +122,19 @@ impl World {
 
     fn await_writes(&mut self, otherwise: &str) -> Result<(), Broken> {
         let goal = self.main_log().model.end() + 40;
-        self.settle_until(|world| require(world.main_log().model.end() > goal, otherwise))
+        self.poll_until(|world| require(world.main_log().model.end() > goal, otherwise))
     }
 
     /// Makes a node the leader if it has a replica, and reads the whole log and all rows from it. A tie-breaker is read as a follower.
     fn serves_as_leader(&mut self, id: i32) -> Result<(), Broken> {
         let mut rows = Ok(false);
-        self.settle_until(|world| {
+        self.poll_until(|world| {
             let node = world.member(id).node.clone().ok_or("a node is down")?;
             let Some(replica) = node.topics().partition(world.plan().topic, 0) else {
                 return Ok(());
             };
             if replica.established_epoch().is_none() && node.image().tie_breaker(replica.id) != Some(id) {
-                world.hand_over_to(id);
+                world.transfer_leadership(id);
                 return Err(format!("node {id} does not lead"));
             }
             rows = world.check_rows();
@@ -157,13 +157,13 @@ impl World {
         rows.map(drop)
     }
 
-    pub(super) fn settle_until(&mut self, mut check: impl FnMut(&mut World) -> Waiting) -> Result<(), Broken> {
-        let (mut deadline, mut pointer) = (self.now + CALM_MS, None);
-        let last_deadline = self.now + 10 * CALM_MS;
+    pub(super) fn poll_until(&mut self, mut check: impl FnMut(&mut World) -> Readiness) -> Result<(), Broken> {
+        let (mut deadline, mut pointer) = (self.now + LIVENESS_TIMEOUT_MS, None);
+        let last_deadline = self.now + 10 * LIVENESS_TIMEOUT_MS;
         while let Err(what) = check(self) {
             // With tiny pages and frequent sweeps, uploads and compaction may need minutes.
             if std::mem::replace(&mut pointer, self.main_pointer()) != pointer {
-                deadline = last_deadline.min(self.now + CALM_MS);
+                deadline = last_deadline.min(self.now + LIVENESS_TIMEOUT_MS);
             }
             if self.now >= deadline {
                 let replicas = self.replicas_of(self.plan().topic);
@@ -173,14 +173,14 @@ impl World {
                 let what = format!("{what}\n{}{}", String::from_iter(statuses), self.state());
                 return Err(Broken::new(LIVENESS, what));
             }
-            self.attend();
+            self.run_operator_repairs();
             self.run_until(self.now + STEP_MS)?;
         }
         Ok(())
     }
 
-    /// Changes every setting back, and bounds the compaction lag.
-    fn has_settings(&mut self, is_enabled: bool) -> Waiting {
+    /// Restores the initial settings and bounds the compaction lag. Returns `Ok` once all changes are committed.
+    fn restore_settings(&mut self, is_enabled: bool) -> Readiness {
         let (controller, topic) = (self.controller().ok_or("there is no controller")?, self.plan().topic);
         let metadata = controller.metadata_partition();
         let image = Arc::clone(&controller.image());
@@ -219,8 +219,8 @@ impl World {
         replicas.collect()
     }
 
-    fn has_caught_up(&self, is_enabled: bool) -> Waiting {
-        require(self.are_equal(), "the replicas differ")?;
+    fn has_caught_up(&self, is_enabled: bool) -> Readiness {
+        require(self.has_converged(), "the replicas differ")?;
         let controller = self.controller().ok_or("there is no controller")?;
         let (image, tiering) = (
             controller.image(),
@@ -233,7 +233,7 @@ impl World {
                 continue;
             };
             require(log.model.stable() == log.model.end(), "a transaction is open")?;
-            let is_enabled = (is_enabled && &*topic.name == tiering.plan.topic) || &*topic.name == PASSING;
+            let is_enabled = (is_enabled && &*topic.name == tiering.plan.topic) || &*topic.name == TRANSIENT;
             for (node, replica) in self.replicas_of(&topic.name) {
                 let pointer = replica.last_pointer();
                 require(pointer == log.objects.pointer, "a replica has an old pointer")?;
@@ -245,7 +245,7 @@ impl World {
                     is_up_to_date(&node, &replica, &pointer)?;
                 }
             }
-            if let Some(pointer) = log.objects.pointer.filter(|_| !log.is_doomed) {
+            if let Some(pointer) = log.objects.pointer.filter(|_| !log.is_deleting) {
                 let is_garbage = |name: &String| {
                     let id = ObjectId::parse(*group, name);
                     id.is_none_or(|id| id.round < pointer.manifest.round && !log.objects.committed.contains(&id))
@@ -260,7 +260,7 @@ impl World {
         tiering.is_reported_by(&controller)
     }
 
-    /// Nothing happens after this.
+    /// Checks that idle read caches free their memory. Must be the last step of a run.
     fn check_caches(&mut self) -> Result<(), Broken> {
         let now = self.now;
         self.tiering().runtime.advance_to(now + IDLE_MS);
@@ -283,7 +283,7 @@ impl World {
             }
             if reader.cached_bytes() > 0 {
                 let what = format!("node {} keeps {} bytes", member.id, reader.cached_bytes());
-                return Err(Broken::new(RELEASED, what));
+                return Err(Broken::new(CACHE_RELEASED, what));
             }
         }
         Ok(())
@@ -291,7 +291,7 @@ impl World {
 }
 
 impl Tiering {
-    fn is_reported_by(&self, controller: &Node) -> Waiting {
+    fn is_reported_by(&self, controller: &Node) -> Readiness {
         let status = controller.store_status().ok_or("the controller has no store")?;
         status.error.map_or(Ok(()), Err)?;
         let is_reported = status.unknown_topics == [UNKNOWN_TOPIC] || controller.remote_owner().is_err();
@@ -300,7 +300,7 @@ impl Tiering {
 }
 
 /// Whether a replica has uploaded, expired, compacted and removed what it should.
-fn is_up_to_date(node: &Node, replica: &Partition, pointer: &Pointer) -> Waiting {
+fn is_up_to_date(node: &Node, replica: &Partition, pointer: &Pointer) -> Readiness {
     let (reader, rules, config) = (replica.reader(), replica.remote_rules(), replica.settings().log.clone());
     let segments = reader.segments();
     if replica.leader_epoch().is_some() {
@@ -325,6 +325,6 @@ fn is_up_to_date(node: &Node, replica: &Partition, pointer: &Pointer) -> Waiting
     require(!(is_uploaded && expires), "an uploaded segment stays on a disk")
 }
 
-pub(super) fn require(is_so: bool, otherwise: &str) -> Waiting {
-    is_so.then_some(()).ok_or_else(|| otherwise.to_owned())
+pub(super) fn require(condition: bool, otherwise: &str) -> Readiness {
+    condition.then_some(()).ok_or_else(|| otherwise.to_owned())
 }

@@ -1,4 +1,4 @@
-//! What goes wrong with the store and the leaders, beside the faults of every run, and what the operator changes meanwhile.
+//! Additional faults of tiered runs: object store failures, leader changes and operator actions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,7 +11,7 @@ use remote::simulated::Faults;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::plan::{ENABLE, LOCAL_BYTES, PASSING, config};
+use super::plan::{ENABLE, LOCAL_BYTES, TRANSIENT, config};
 use crate::cluster::member::Member;
 use crate::cluster::world::{Event, World};
 
@@ -27,10 +27,10 @@ pub(super) const OUTAGE: Faults = Faults {
     ..HEALTHY
 };
 
-/// A DeleteRecords request that is not answered yet.
+/// A pending DeleteRecords request.
 pub(super) struct Deletion {
     node: i32,
-    life: u64,
+    incarnation: u64,
     partition: Arc<Partition>,
     offset: i64,
 }
@@ -51,26 +51,26 @@ impl World {
             8 * u64::from(self.options.moves),
             8 * u64::from(plan.deletes_records),
             if is_enabled {
-                6 * u64::from(plan.toggles)
+                6 * u64::from(plan.toggles_tiering)
             } else {
                 10 * u64::from(plan.tiers)
             },
             12,
             6 * u64::from(plan.wrong_clock.is_some()),
-            5 * u64::from(self.weak.is_some()),
-            10 * u64::from(plan.has_passing_topic),
+            5 * u64::from(self.lossy_node.is_some()),
+            10 * u64::from(plan.has_transient_topic),
         ];
         let id = self.random.between(1, self.options.nodes as u64) as i32;
         match self.random.weighted(&weights) {
-            0 => self.fault(),
-            1 => self.injure_store(),
+            0 => self.inject_fault(),
+            1 => self.inject_store_fault(),
             2 => self.heal_all(),
             3 => self.replace_bucket(id),
-            4 => self.hand_over_to(id),
+            4 => self.transfer_leadership(id),
             5 => self.isolate_leader(),
             6 => {
                 let ms = self.random.between(50, 700);
-                self.note_fault(&format!("all syncs take {ms} ms"), "slow syncs everywhere");
+                self.record_fault(&format!("all syncs take {ms} ms"), "slow syncs everywhere");
                 self.members.iter_mut().for_each(|it| it.sync_ms = it.sync_ms.max(ms));
             }
             7 => self.nearly_fill_disk(id),
@@ -79,29 +79,29 @@ impl World {
             10 => self.set_tiered(!is_enabled),
             11 => self.change_setting(),
             12 => self.set_clock_ahead(),
-            13 => self.damage_a_log(),
-            _ => self.renew_passing_topic(),
+            13 => self.corrupt_random_log(),
+            _ => self.toggle_tiered_topic(),
         }
     }
 
-    /// A node leads with its clock 30 days ahead, sometimes from a restart on.
+    /// Sets a node's clock 30 days ahead, then restarts the node or makes it the leader.
     fn set_clock_ahead(&mut self) {
         let Some(id) = self.plan().wrong_clock else { return };
-        self.note_fault(&format!("the clock of node {id} is ahead"), "a clock that is ahead");
-        self.member(id).clock.set_right();
+        self.record_fault(&format!("the clock of node {id} is ahead"), "a clock that is ahead");
+        self.member(id).clock.clear_skew();
         self.member(id).clock.set_ahead(30 * 86_400_000);
         match self.random.percent(50) {
             true => self.stop(id, "stopped in order", |member, _| member.stop()),
-            false => self.hand_over_to(id),
+            false => self.transfer_leadership(id),
         }
     }
 
-    pub(super) fn note_fault(&mut self, line: &str, kind: &str) {
-        self.say(|| line.to_owned());
+    pub(super) fn record_fault(&mut self, line: &str, kind: &str) {
+        self.trace(|| line.to_owned());
         self.report.fault(kind);
     }
 
-    fn injure_store(&mut self) {
+    fn inject_store_fault(&mut self) {
         let (mut faults, late_ms) = (HEALTHY, self.random.below(2) * 1_500);
         let kind = match self.random.below(5) {
             0 => {
@@ -121,13 +121,13 @@ impl World {
                 "a store that corrupts what it returns"
             }
         };
-        self.note_fault(&format!("the store has {faults:?}"), kind);
+        self.record_fault(&format!("the store has {faults:?}"), kind);
         self.tiering().store.set_faults(faults);
     }
 
-    /// The store, the network and the disks work again, and nodes that are down start.
+    /// Clears all store, network and disk faults, and starts the nodes that are down.
     pub(super) fn heal_all(&mut self) {
-        self.say(|| "all is well".to_owned());
+        self.trace(|| "all is well".to_owned());
         self.tiering().store.set_faults(HEALTHY);
         self.heal_network();
         self.members.iter_mut().for_each(Member::heal_disk);
@@ -144,38 +144,38 @@ impl World {
         if let Some(process) = self.member(id).tiering.as_ref().filter(|_| self.knows_owner(id)) {
             process.mount.is_wrong.store(true, Relaxed);
             process.mount.needs_restart.store(true, Relaxed);
-            self.note_fault(&format!("node {id} has a wrong bucket"), "a bucket that is replaced");
+            self.record_fault(&format!("node {id} has a wrong bucket"), "a bucket that is replaced");
         }
     }
 
-    /// The old leader's requests are still in flight, and it may soon lead again.
-    pub(super) fn hand_over_to(&mut self, to: i32) {
+    /// The old leader's store requests stay in flight, and it may soon be leader again.
+    pub(super) fn transfer_leadership(&mut self, to: i32) {
         let Some((id, partition)) = self.main_leader().filter(|(id, _)| *id != to) else {
             return;
         };
         let node = self.member(id).node.clone().expect("it leads");
         node.receive_all(to, [Frame::HandOver(partition.id, to)].into_iter());
-        self.note_fault(&format!("node {id} hands over to {to}"), "a leadership transferred");
+        self.record_fault(&format!("node {id} hands over to {to}"), "a leadership transferred");
         self.send_all();
     }
 
-    /// It goes on with its work in the store, while the others elect a successor.
+    /// The isolated leader keeps using the object store while the other nodes elect a successor.
     pub(super) fn isolate_leader(&mut self) {
         let Some((id, _)) = self.main_leader() else { return };
         for other in (1..=self.options.nodes).filter(|other| *other != id) {
-            self.link((id, other)).is_silent = true;
-            self.link((other, id)).is_silent = true;
+            self.link((id, other)).drops_all = true;
+            self.link((other, id)).drops_all = true;
         }
-        self.note_fault(&format!("node {id} is isolated"), "an isolated leader");
+        self.record_fault(&format!("node {id} is isolated"), "an isolated leader");
     }
 
     fn nearly_fill_disk(&mut self, id: i32) {
-        if !self.member(id).is_ill {
+        if !self.member(id).has_disk_fault {
             let reserve = self.member(id).reserve_bytes();
             let free = self.random.between(reserve / 3, reserve * 3 / 2);
             self.member_mut(id).fill_disk(free);
-            self.member_mut(id).is_ill = true;
-            self.note_fault(&format!("node {id} has {free} bytes free"), "a nearly full disk");
+            self.member_mut(id).has_disk_fault = true;
+            self.record_fault(&format!("node {id} has {free} bytes free"), "a nearly full disk");
         }
     }
 
@@ -186,28 +186,33 @@ impl World {
 
     pub(super) fn configure(&mut self, name: &str, value: Option<String>) {
         let Some(controller) = self.controller() else { return };
-        self.note_fault(&format!("{name} is set to {value:?}"), &format!("{name} changed"));
+        self.record_fault(&format!("{name} is set to {value:?}"), &format!("{name} changed"));
         let record = config(self.plan().topic, name, value);
         _ = controller.propose(|_| [record].into_iter().collect());
         self.send_all();
     }
 
-    fn renew_passing_topic(&mut self) {
+    fn toggle_tiered_topic(&mut self) {
         let Some(controller) = self.controller() else { return };
         let configs =
             [(ENABLE, "true"), (LOCAL_BYTES, "0"), ("segment.bytes", "400")].map(|it| (it.0, it.1.to_owned()));
         let mut deleted = None;
         _ = controller.propose(|image: &Image| {
-            deleted = image.topic(PASSING).map(|it| it.id);
+            deleted = image.topic(TRANSIENT).map(|it| it.id);
             let records = match deleted {
                 Some(topic_id) => vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })],
-                None => self.topic_records(image, PASSING, Uuid::from_u128(10_000 + u128::from(self.now)), &configs),
+                None => self.topic_records(
+                    image,
+                    TRANSIENT,
+                    Uuid::from_u128(10_000 + u128::from(self.now)),
+                    &configs,
+                ),
             };
             records.into_iter().collect()
         });
         if let Some(topic_id) = deleted {
-            self.tiering().log_of(GroupId::new(topic_id, 0), PASSING).is_doomed = true;
-            self.note_fault(&format!("topic {topic_id} is deleted"), "a topic deleted");
+            self.tiering().log_of(GroupId::new(topic_id, 0), TRANSIENT).is_deleting = true;
+            self.record_fault(&format!("topic {topic_id} is deleted"), "a topic deleted");
         }
         self.send_all();
     }
@@ -221,38 +226,38 @@ impl World {
         self.delete_below(node, partition, offset);
     }
 
-    /// The operator's step if disabling stalls because no replica has the oldest records any more.
-    pub(super) fn give_up_remote_records(&mut self) {
-        if let Some((node, leader)) = self.main_leader().filter(|_| self.are_equal()) {
-            let offset = self.first_on_any_disk().min(leader.start_offset());
+    /// The operator's remedy if disabling tiering stalls because no replica has the oldest records locally.
+    pub(super) fn delete_remote_only_records(&mut self) {
+        if let Some((node, leader)) = self.main_leader().filter(|_| self.has_converged()) {
+            let offset = self.min_local_start().min(leader.start_offset());
             self.delete_below(node, leader, offset);
         }
     }
 
     pub(super) fn delete_below(&mut self, node: i32, partition: Arc<Partition>, offset: i64) {
-        self.say(|| format!("node {node} is to delete the records below {offset}"));
+        self.trace(|| format!("node {node} is to delete the records below {offset}"));
         let log = self.tiering().log_of(partition.id, &partition.topic);
         log.max_start = log.max_start.max(offset);
         self.tiering().deletion = Some(Deletion {
             node,
-            life: self.member(node).life,
+            incarnation: self.member(node).incarnation,
             partition,
             offset,
         });
     }
 
-    pub(super) fn go_on_deleting(&mut self) {
+    pub(super) fn poll_deletion(&mut self) {
         let Some(deletion) = self.tiering().deletion.take() else {
             return;
         };
         let (member, Deletion { partition, offset, .. }) = (self.member(deletion.node), &deletion);
-        let is_there = member.life == deletion.life && member.paused_until <= self.now;
+        let is_there = member.incarnation == deletion.incarnation && member.paused_until <= self.now;
         let Some(node) = member.node.as_ref().filter(|_| is_there) else {
             return;
         };
         match node.delete_records(&[(partition.clone(), *offset)]).pop() {
             Some(Ok(start)) => {
-                self.note_fault(&format!("{partition} begins at {start}"), "records deleted");
+                self.record_fault(&format!("{partition} begins at {start}"), "records deleted");
                 let log = self.tiering().log_of(partition.id, &partition.topic);
                 log.min_start = log.min_start.max(*offset);
             }

@@ -1,9 +1,10 @@
-//! A topic that may be tiered, compacted or a [`table`], and whose [`settings`] change. The nodes share a simulated store, which fails on
-//! its own and together with them.
+//! Simulates a topic that may be tiered, compacted or a [`table`], and whose [`settings`] change. The nodes share a
+//! simulated object store, which has its own faults.
 //!
-//! A run has one partition, and sometimes a topic that comes and goes. The [`model`] knows every committed record. [`readers`] compare
-//! what the replicas serve with it, [`objects`] what the store holds, and [`replicas`] the pointers and log start offsets. After the
-//! [`faults`], which sometimes begin with one of the [`plots`], everything has to catch up: see [`calm`].
+//! A run has one partition, and sometimes a transient topic. The [`model`] holds every committed record. It is compared
+//! with what replicas serve ([`readers`]), the store's contents ([`objects`]), and the remote pointers and log start
+//! offsets ([`replicas`]). The [`faults`] sometimes begin with a scripted scenario ([`plots`]). Afterwards everything
+//! must catch up ([`calm`]).
 
 mod calm;
 mod faults;
@@ -37,47 +38,47 @@ pub use plan::Workload;
 pub(super) use plan::scripted_workload;
 pub(super) use process::Process;
 
-/// Between two turns of the store, the nodes' tasks and the clients.
-const TURN_MS: u64 = 8;
+/// The interval at which the object store, the nodes' tasks and the clients run.
+const TICK_MS: u64 = 8;
 
-/// The store, and all that is known about the partitions.
+/// The object store and the expected state of each partition.
 pub(super) struct Tiering {
     plan: Plan,
     /// Runs the store's requests, which outlive the nodes.
     runtime: Arc<SimulatedRuntime>,
     store: SimulatedStore,
-    /// What a node with a wrong bucket reaches: it is empty, or another cluster's.
+    /// The store that a node with a misconfigured bucket reaches. It is empty or belongs to another cluster.
     wrong_store: SimulatedStore,
     keys: Option<Arc<dyn Keys>>,
-    /// The store without faults.
+    /// Fault-free access to the store, for checks.
     bucket: Bucket,
     logs: BTreeMap<GroupId, Log>,
     deletion: Option<Deletion>,
     is_producing: bool,
-    /// The least size of new values.
+    /// Minimum size of new values.
     value_bytes: usize,
     /// Whether a leader has a reason to report that the store does not match its log.
     may_diverge: bool,
-    /// Whether the remote log may be deleted, because the topic's configuration has said so.
+    /// Whether tiering was ever disabled, which permits deleting the remote log.
     may_disable: bool,
     /// The offset of the newest metadata that the model has seen.
     settings_offset: i64,
 }
 
-/// One partition.
+/// The expected state of one partition.
 #[derive(Default)]
 struct Log {
     model: Model,
     objects: Objects,
-    /// The lowest log start offset that the current leader may show, and that the next one may.
+    /// The lowest log start offset that the current leader may report. `min_start` is the bound for its successor.
     leader_start: i64,
     min_start: i64,
-    /// The highest that any replica may show.
+    /// The highest log start offset that any replica may report.
     max_start: i64,
     /// The highest epoch in which a leader was established.
     established: i32,
-    /// Its topic's deletion was proposed.
-    is_doomed: bool,
+    /// Whether the topic's deletion was proposed.
+    is_deleting: bool,
 }
 
 impl Tiering {
@@ -129,26 +130,26 @@ impl World {
         &self.tiering.as_ref().expect("the run has tiered topics").plan
     }
 
-    /// A whole run.
-    pub(super) fn live_tiered(&mut self) -> Result<(), Broken> {
+    /// Runs the fault phase and the recovery phase.
+    pub(super) fn run_tiered(&mut self) -> Result<(), Broken> {
         let plan = format!("{:?}", self.plan());
-        self.say(|| plan);
+        self.trace(|| plan);
         self.at(1, Event::Tiering);
         self.step_until("the topic has a leader", |world| world.main_leader().is_some())?;
-        let has_plot = self.play_tiered_plot()?;
-        let until = self.now + self.options.faulty_ms / if has_plot { 4 } else { 1 };
+        let has_scenario = self.run_tiered_scenario()?;
+        let until = self.now + self.options.faulty_ms / if has_scenario { 4 } else { 1 };
         while self.now < until {
             let pause = self.random.between(20, 500);
             self.run_until(self.now + pause)?;
             self.check_rows()?;
             self.tiering_fault();
         }
-        self.calm_tiered()
+        self.run_tiered_recovery()
     }
 
-    /// The store, the nodes' tasks and the clients each do what is due.
-    pub(super) fn turn_tiering(&mut self) -> Result<(), Broken> {
-        self.at(self.now + TURN_MS, Event::Tiering);
+    /// Advances the object store, the nodes' tasks and the clients by one tick.
+    pub(super) fn tick_tiering(&mut self) -> Result<(), Broken> {
+        self.at(self.now + TICK_MS, Event::Tiering);
         let now = self.now;
         self.tiering().runtime.advance_to(now);
         self.check_store_changes()?;
@@ -156,7 +157,7 @@ impl World {
             self.with_member(id, |member, _| member.tiering.as_ref().is_some_and(Process::run))?;
             self.read_tiers(id)?;
         }
-        self.go_on_deleting();
+        self.poll_deletion();
         self.produce_tiered()
     }
 
@@ -170,7 +171,7 @@ impl World {
         false
     }
 
-    /// The leader of the topic that stays.
+    /// The newest leader of the permanent topic.
     fn main_leader(&self) -> Option<(i32, Arc<node::Partition>)> {
         let leaders = self.leaders_of(self.plan().topic, 0).into_iter();
         leaders.max_by_key(|(_, it)| it.leader_epoch())

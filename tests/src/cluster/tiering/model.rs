@@ -1,4 +1,4 @@
-//! Every record that a partition has committed, and what may be missing from a copy of it.
+//! The reference model: every committed record of a partition, and which records a copy may omit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,7 +13,7 @@ pub(super) const MAX_DECOMPRESSED: usize = 1 << 20;
 /// A batch grows by at most this much when compaction stamps it.
 const STAMP_BYTES: u64 = 20;
 
-/// What a topic may lose.
+/// The settings under which a topic may lose records.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Policy {
     pub(super) is_compacted: bool,
@@ -30,11 +30,11 @@ pub(super) struct Model {
     /// Appended and not known to be committed, by base offset and epoch.
     appended: BTreeMap<(i64, i32), Batch>,
     committed: Vec<Batch>,
-    /// The places in `committed` of each producer's open transaction.
+    /// For each producer, the indexes in `committed` of its open transaction's batches.
     open: BTreeMap<i64, Vec<usize>>,
-    /// The offsets of each key's records that count.
+    /// The offsets of each key's records, excluding aborted and open transactions.
     keys: BTreeMap<Bytes, BTreeSet<i64>>,
-    /// With `write.caching`: the newest leader's epoch, and where its log ended then.
+    /// With `write.caching`: the newest leader's epoch, and its log end offset at election.
     newest: (i32, i64),
     /// How often committed records were lost.
     pub(super) losses: u64,
@@ -67,7 +67,7 @@ impl Model {
         firsts.min().unwrap_or(self.end())
     }
 
-    /// A leader has appended a batch.
+    /// Records a batch that a leader has appended.
     pub(super) fn append(&mut self, base_offset: i64, leader_epoch: i32, bytes: &Bytes) {
         let header = BatchHeader::parse(bytes).expect("it was built here");
         let mut records = records_of(bytes).expect("it was built here");
@@ -85,8 +85,8 @@ impl Model {
         self.appended.insert((base_offset, leader_epoch), batch);
     }
 
-    /// Takes what a replica shows as committed.
-    pub(super) fn follow(&mut self, reader: &LogReader) -> Result<(), String> {
+    /// Advances the model to a replica's high watermark.
+    pub(super) fn commit_up_to(&mut self, reader: &LogReader) -> Result<(), String> {
         while self.end() < reader.high_watermark().offset {
             let (base, epoch) = (self.end(), reader.epoch_of(self.end()).unwrap_or(-1));
             let is_lost = epoch < self.newest.0 && base >= self.newest.1;
@@ -99,14 +99,14 @@ impl Model {
         Ok(())
     }
 
-    /// With `write.caching`: forgets what a new leader lacks. Returns whether it lacks anything.
-    pub(super) fn follow_leader(&mut self, epoch: i32, reader: &LogReader) -> bool {
+    /// With `write.caching`: rolls back the batches that a new leader lacks. Returns whether there were any.
+    pub(super) fn truncate_to_leader(&mut self, epoch: i32, reader: &LogReader) -> bool {
         if !self.policy.is_cached || epoch <= self.newest.0 {
             return false;
         }
         self.newest = (epoch, reader.end_offset());
         let is_kept = |it: &Batch| self.has_same_batch(reader, it.header.last_offset());
-        let kept = self.committed.iter().rposition(is_kept).map_or(0, |place| place + 1);
+        let kept = self.committed.iter().rposition(is_kept).map_or(0, |index| index + 1);
         if kept == self.committed.len() {
             return false;
         }
@@ -120,7 +120,7 @@ impl Model {
         true
     }
 
-    /// False if a replica still shows records as committed that a power cut has taken from the others.
+    /// False if a replica still reports records as committed that the other replicas lost in a power cut.
     pub(super) fn has_history_of(&self, reader: &LogReader) -> bool {
         let last = reader.high_watermark().offset - 1;
         !self.policy.is_cached || (last < self.end() && self.has_same_batch(reader, last))
@@ -132,23 +132,23 @@ impl Model {
     }
 
     fn commit(&mut self, mut batch: Batch) {
-        let (place, header, marker) = (self.committed.len(), batch.header, batch.marker);
+        let (index, header, marker) = (self.committed.len(), batch.header, batch.marker);
         batch.is_aborted = None;
         self.committed.push(batch);
         match marker {
             Some(marker) => {
-                self.committed[place].is_aborted = Some(false);
-                for place in self.open.remove(&header.producer_id).unwrap_or_default() {
-                    self.decide(place, !marker.commits);
+                self.committed[index].is_aborted = Some(false);
+                for index in self.open.remove(&header.producer_id).unwrap_or_default() {
+                    self.decide(index, !marker.commits);
                 }
             }
-            None if header.is_of_transaction() => self.open.entry(header.producer_id).or_default().push(place),
-            None => self.decide(place, false),
+            None if header.is_of_transaction() => self.open.entry(header.producer_id).or_default().push(index),
+            None => self.decide(index, false),
         }
     }
 
-    fn decide(&mut self, place: usize, is_aborted: bool) {
-        let batch = &mut self.committed[place];
+    fn decide(&mut self, index: usize, is_aborted: bool) {
+        let batch = &mut self.committed[index];
         batch.is_aborted = Some(is_aborted);
         for record in batch.records.iter().filter(|_| self.policy.is_compacted && !is_aborted) {
             let key = record.key.clone().expect("a compacted topic has keys");
@@ -167,7 +167,7 @@ impl Model {
         all.filter(move |(_, it)| offsets.contains(&it.offset))
     }
 
-    /// The next record of the same key that counts.
+    /// The offset of the key's next record, ignoring aborted and open transactions.
     fn successor(&self, record: &Record) -> Option<i64> {
         let offsets = self.keys.get(record.key.as_ref()?)?;
         offsets.range(record.offset + 1..).next().copied()
@@ -179,13 +179,13 @@ impl Model {
         self.policy.is_compacted && batch.is_aborted.is_some_and(|is_aborted| is_aborted || is_obsolete())
     }
 
-    /// The records that every copy of these offsets has.
+    /// The records in this range that compaction must keep.
     pub(super) fn required(&self, offsets: Range<i64>) -> impl Iterator<Item = &Record> {
         let required = self.records(offsets).filter(|it| !self.is_removable(it.0, it.1));
         required.map(|(_, record)| record)
     }
 
-    /// Each key's last record that counts.
+    /// Each key's latest record, ignoring aborted and open transactions.
     pub(super) fn latest(&self) -> impl Iterator<Item = &Record> {
         let offsets = self.keys.values().filter_map(BTreeSet::last);
         offsets
@@ -194,13 +194,14 @@ impl Model {
     }
 
     /// The timestamp and the leader epoch of a record.
-    pub(super) fn stamp_of(&self, offset: i64) -> Option<(i64, i32)> {
+    pub(super) fn timestamp_and_epoch(&self, offset: i64) -> Option<(i64, i32)> {
         let (batch, record) = self.records(offset..offset + 1).next()?;
         Some((record.timestamp, batch.header.leader_epoch))
     }
 
-    /// Compares a copy that begins at `from` with the log, and adds the offsets of its records to `present`. With `aborted`, a consumer
-    /// must arrive at each transaction's outcome. Returns the offset after the copy, which is at least `min_end`.
+    /// Compares batches read from offset `from` with the model, and adds their record offsets to `present`. If
+    /// `aborted` is given, a consumer must derive each transaction's correct outcome from it. Returns the next offset,
+    /// at least `min_end`.
     pub(super) fn check_copy(
         &self,
         (from, min_end): (i64, i64),
@@ -229,7 +230,7 @@ impl Model {
             if aborted.is_none() || !header.is_of_transaction() {
                 continue;
             }
-            // As Kafka's consumer does it.
+            // Filter aborted transactions as Kafka's consumer does.
             let begun = announced.extract_if(.., |it| it.first_offset <= header.last_offset());
             aborting.extend(begun.map(|it| it.producer_id));
             let is_aborted = aborting.contains(&header.producer_id);

@@ -1,5 +1,5 @@
-//! Checks the store after each change: the committed manifest and the newest one name only objects that exist, and those hold the
-//! log's stable records.
+//! Checks the store after each change: the committed and the newest manifest reference only existing objects, which
+//! contain the log's stable records.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,24 +17,24 @@ use super::{Log, Tiering};
 use crate::cluster::world::World;
 use crate::simulation::Broken;
 
-pub(super) const MANIFESTS: &str =
+pub(super) const VALID_MANIFESTS: &str =
     "the committed and the newest manifest name objects that exist, with the stable records";
 const IMMUTABLE: &str = "no name is used for other bytes";
 const FOREIGN: &str = "objects of unknown topics are never deleted";
-const ESTABLISHED: &str = "only an established leader writes";
-const CONSENT: &str = "a remote log is deleted only if the topic's configuration says so";
+const ONLY_LEADER_WRITES: &str = "only an established leader writes";
+const NO_UNREQUESTED_DELETE: &str = "a remote log is deleted only if the topic's configuration says so";
 const SYNCED: &str = "a leader uploads only what it has synced";
 
 /// A topic that the metadata never had.
 pub(super) const UNKNOWN_TOPIC: Uuid = Uuid::from_u128(0xf00);
 
-/// What the store has of one partition.
+/// One partition's objects in the store.
 #[derive(Default)]
 pub(super) struct Objects {
     pub(super) pointer: Option<Pointer>,
-    /// What the pointer's manifest needs, itself included.
+    /// The committed manifest and the objects that it references.
     pub(super) committed: BTreeSet<ObjectId>,
-    /// The greatest manifest that was ever written, and what it needs.
+    /// The manifest with the highest id ever written, and the objects that it references.
     pub(super) newest: Option<(ObjectId, BTreeSet<ObjectId>)>,
     /// The highest end of any manifest.
     pub(super) uploaded_end: i64,
@@ -43,40 +43,39 @@ pub(super) struct Objects {
     segments: BTreeMap<ObjectId, Vec<i64>>,
 }
 
-/// A manifest that was checked.
-pub(super) struct Checked {
+pub(super) struct CheckedManifest {
     pub(super) manifest: Manifest,
-    pub(super) needs: BTreeSet<ObjectId>,
-    /// Of a compacted log: the offsets of its records.
+    pub(super) referenced: BTreeSet<ObjectId>,
+    /// The offsets of all records, if the log is compacted.
     pub(super) present: Vec<i64>,
 }
 
 impl Objects {
-    /// Compares a manifest, and what it names, with the model.
+    /// Compares a manifest and its referenced objects with the model.
     pub(super) fn check(
         &mut self,
         (store, bucket): (&SimulatedStore, &Bucket),
         (group, id): (GroupId, ObjectId),
         model: &Model,
-    ) -> Result<Checked, String> {
+    ) -> Result<CheckedManifest, String> {
         let text = |error: RemoteError| error.to_string();
         let manifest = ready(bucket.get_manifest(group, id)).map_err(text)?;
         let (start, end) = (manifest.log_start, manifest.end);
         if end > model.stable().max(start.min(model.end())) {
             return Err(format!("it ends at {end}, and the log is stable to {}", model.stable()));
         }
-        let (mut needs, mut segments) = (BTreeSet::from([id]), Vec::<Segment>::new());
+        let (mut referenced, mut segments) = (BTreeSet::from([id]), Vec::<Segment>::new());
         for page in &manifest.pages {
             if let Entry::Vacant(entry) = self.pages.entry(page.id) {
                 entry.insert(ready(bucket.get_page(group, page)).map_err(text)?);
             }
-            needs.insert(page.id);
+            referenced.insert(page.id);
             segments.extend(&self.pages[&page.id]);
         }
         segments.extend(&manifest.tail);
-        needs.extend(segments.iter().map(|it| it.id));
+        referenced.extend(segments.iter().map(|it| it.id));
         // Deletions of the committed manifest's objects are noticed when they happen.
-        let mut new = needs.difference(&self.committed).map(|it| it.name(group));
+        let mut new = referenced.difference(&self.committed).map(|it| it.name(group));
         if let Some(name) = new.find(|name| store.object(name).is_none()) {
             return Err(format!("{name} is missing"));
         }
@@ -96,9 +95,9 @@ impl Objects {
         }
         model.check_keys(&present, end)?;
         model.check_compacted(&present, manifest.clean_end)?;
-        Ok(Checked {
+        Ok(CheckedManifest {
             manifest,
-            needs,
+            referenced,
             present,
         })
     }
@@ -116,7 +115,8 @@ fn check_segment(bucket: &Bucket, group: GroupId, segment: &Segment, model: &Mod
 }
 
 impl Tiering {
-    /// Puts an object of an unknown topic into the store, and makes the wrong store another cluster's, or leaves it empty.
+    /// Adds an object of an unknown topic to the store. If `has_other_owner`, also marks `wrong_store` as owned by
+    /// another cluster.
     pub(super) fn add_foreign_objects(&self, has_other_owner: bool) {
         let name = format!("{}/data/x", partition_prefix(GroupId::new(UNKNOWN_TOPIC, 0)));
         self.store.set_object(&name, Some(Bytes::new()));
@@ -134,7 +134,7 @@ impl Tiering {
 impl World {
     pub(super) fn check_store_changes(&mut self) -> Result<(), Broken> {
         for change in self.tiering().store.take_changes() {
-            self.say(|| format!("store: {change:?}"));
+            self.trace(|| format!("store: {change:?}"));
             let (Change::Created(name) | Change::Overwritten(name) | Change::Deleted(name)) = &change;
             let mut groups = self.tiering().logs.keys();
             let object = groups.find_map(|group| Some((*group, ObjectId::parse(*group, name)?)));
@@ -144,17 +144,21 @@ impl World {
                 _ if name.starts_with(&topic_prefix(UNKNOWN_TOPIC)) => return Err(Broken::new(FOREIGN, name)),
                 (_, None) => {}
                 (_, Some((group, id))) if id.round.epoch > self.tiering().logs[&group].established => {
-                    return Err(Broken::new(ESTABLISHED, name));
+                    return Err(Broken::new(ONLY_LEADER_WRITES, name));
                 }
                 (Change::Deleted(_), Some((group, id))) => {
                     self.report.outcome("objects deleted");
-                    let Log { objects, is_doomed, .. } = &self.tiering().logs[&group];
+                    let Log {
+                        objects, is_deleting, ..
+                    } = &self.tiering().logs[&group];
                     let is_in_newest = objects.newest.as_ref().is_some_and(|(_, needs)| needs.contains(&id));
-                    if (is_in_newest || objects.committed.contains(&id)) && !is_doomed {
-                        return Err(Broken::new(MANIFESTS, format!("{name} is deleted")));
+                    if (is_in_newest || objects.committed.contains(&id)) && !is_deleting {
+                        return Err(Broken::new(VALID_MANIFESTS, format!("{name} is deleted")));
                     }
                 }
-                (Change::Created(_), Some((group, id))) if id.kind == Kind::Manifest => self.see_manifest(group, id)?,
+                (Change::Created(_), Some((group, id))) if id.kind == Kind::Manifest => {
+                    self.check_new_manifest(group, id)?
+                }
                 (Change::Created(_), Some(_)) => self.report.outcome("segments and pages written"),
             }
         }
@@ -162,7 +166,7 @@ impl World {
     }
 
     /// The lowest local start offset of the replicas that are members, in service and not behind the remote end.
-    pub(super) fn first_on_any_disk(&self) -> i64 {
+    pub(super) fn min_local_start(&self) -> i64 {
         let (replicas, newest) = (
             self.replicas_of(self.plan().topic),
             self.tiering.as_ref().map(|it| it.settings_offset),
@@ -178,21 +182,22 @@ impl World {
         current.map(|(_, it)| it.start_offset()).min().unwrap_or(i64::MAX)
     }
 
-    fn see_manifest(&mut self, group: GroupId, id: ObjectId) -> Result<(), Broken> {
-        let on_any_disk = self.first_on_any_disk();
+    fn check_new_manifest(&mut self, group: GroupId, id: ObjectId) -> Result<(), Broken> {
+        let on_any_disk = self.min_local_start();
         let tiering = self.tiering();
         let log = tiering.logs.get_mut(&group).expect("its name was just parsed");
-        if log.is_doomed || log.objects.newest.as_ref().is_some_and(|(newest, _)| *newest > id) {
+        if log.is_deleting || log.objects.newest.as_ref().is_some_and(|(newest, _)| *newest > id) {
             return Ok(());
         }
         let checked = log
             .objects
             .check((&tiering.store, &tiering.bucket), (group, id), &log.model);
-        let Checked { manifest, needs, .. } =
-            checked.map_err(|what| Broken::new(MANIFESTS, format!("{}: {what}", id.name(group))))?;
-        log.objects.newest = Some((id, needs));
+        let CheckedManifest {
+            manifest, referenced, ..
+        } = checked.map_err(|what| Broken::new(VALID_MANIFESTS, format!("{}: {what}", id.name(group))))?;
+        log.objects.newest = Some((id, referenced));
         if !manifest.is_enabled && !tiering.may_disable {
-            return Err(Broken::new(CONSENT, id.name(group)));
+            return Err(Broken::new(NO_UNREQUESTED_DELETE, id.name(group)));
         } else if !manifest.is_enabled {
             log.max_start = log.max_start.max(manifest.log_start.min(on_any_disk));
         }

@@ -1,4 +1,4 @@
-//! What a seed chooses before its run: the nodes, the topic's configuration, and sizes so small that a short run has many objects.
+//! The configuration that a seed selects for a tiered run. Sizes are tiny, so that a short run creates many objects.
 
 use node::metadata::image::Partition as Assignment;
 use node::metadata::image::{Image, ResourceType};
@@ -7,7 +7,7 @@ use node::tiering::RemoteSettings;
 use uuid::Uuid;
 
 use super::model::Policy;
-use super::plots::Plot;
+use super::plots::Scenario;
 use super::settings::CHANGEABLE;
 use crate::cluster::admin::FIRST_TOPIC_ID;
 use crate::cluster::fragile::FRAGILE;
@@ -15,20 +15,20 @@ use crate::cluster::world::World;
 use crate::simulation::Random;
 
 /// The topic that is deleted and created again.
-pub(super) const PASSING: &str = "p";
+pub(super) const TRANSIENT: &str = "p";
 pub(super) const ENABLE: &str = "remote.storage.enable";
 pub(super) const LOCAL_BYTES: &str = "local.retention.bytes";
 pub(super) const LOCAL_MS: &str = "local.retention.ms";
 pub(super) const MAX_LAG: &str = "max.compaction.lag.ms";
 
-/// The kind of the tiered topic that stays.
+/// The kind of the run's permanent topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
-    /// Neither of the others.
+    /// No compaction and no `write.caching`.
     Plain,
-    /// It has `write.caching`.
+    /// A topic with `write.caching`.
     Cached,
-    /// It is compacted.
+    /// A compacted topic.
     Compacted,
 }
 
@@ -38,13 +38,13 @@ pub(super) struct Plan {
     pub(super) policy: Policy,
     configs: Vec<(&'static str, String)>,
     pub(super) settings: RemoteSettings,
-    pub(super) plot: Option<Plot>,
+    pub(super) scenario: Option<Scenario>,
     pub(super) is_encrypted: bool,
     pub(super) has_transactions: bool,
     pub(super) deletes_records: bool,
     /// Whether tiering is disabled and enabled again.
-    pub(super) toggles: bool,
-    pub(super) has_passing_topic: bool,
+    pub(super) toggles_tiering: bool,
+    pub(super) has_transient_topic: bool,
     /// Whether the topic is tiered at any time.
     pub(super) tiers: bool,
     pub(super) is_table: bool,
@@ -53,7 +53,7 @@ pub(super) struct Plan {
     pub(super) has_future_timestamps: bool,
     /// The node whose clock is sometimes weeks ahead.
     pub(super) wrong_clock: Option<i32>,
-    /// Whether disks fill up during an outage of the store, and stay as small.
+    /// Whether disks fill up during a store outage and get no extra space afterwards.
     pub(super) fills_disks: bool,
 }
 
@@ -68,20 +68,20 @@ impl Workload {
     }
 }
 
-/// The workload of a seed that has a plot.
+/// The workload of the seed's scripted scenario, if it has one.
 pub(in crate::cluster) fn scripted_workload(seed: u64) -> Option<Workload> {
-    Plot::of(seed).map(|plot| match plot {
-        Plot::CleanedDifferently | Plot::CleanedLocally => Workload::Compacted,
+    Scenario::of(seed).map(|scenario| match scenario {
+        Scenario::CleanedDifferently | Scenario::CleanedLocally => Workload::Compacted,
         _ => Workload::Plain,
     })
 }
 
 impl Plan {
     pub(super) fn new(seed: u64, workload: Workload, nodes: i32, random: &mut Random) -> Self {
-        let (plot, is_compacted) = (Plot::of(seed), workload == Workload::Compacted);
-        let is_table = plot.is_none() && is_compacted && random.percent(30);
-        let expires = plot.is_none() && !is_table && random.percent(50);
-        let tiers = plot.is_some() || random.percent(85);
+        let (scenario, is_compacted) = (Scenario::of(seed), workload == Workload::Compacted);
+        let is_table = scenario.is_none() && is_compacted && random.percent(30);
+        let expires = scenario.is_none() && !is_table && random.percent(50);
+        let tiers = scenario.is_some() || random.percent(85);
         let retention_ms = if random.percent(50) {
             86_400_000
         } else {
@@ -97,7 +97,8 @@ impl Plan {
         let mut configs = vec![
             (
                 ENABLE,
-                plot.map_or(tiers && random.percent(55), |it| it != Plot::CleanedDifferently)
+                scenario
+                    .map_or(tiers && random.percent(55), |it| it != Scenario::CleanedDifferently)
                     .to_string(),
             ),
             ("remote.log.delete.on.disable", true.to_string()),
@@ -110,11 +111,11 @@ impl Plan {
         if is_compacted {
             let policy = if expires { "compact,delete" } else { "compact" };
             configs.push(("cleanup.policy", policy.to_owned()));
-            let tenths = random.between(1, if plot.is_some() { 1 } else { 6 });
+            let tenths = random.between(1, if scenario.is_some() { 1 } else { 6 });
             configs.push(("min.cleanable.dirty.ratio", format!("0.{tenths}")));
         }
         match random.weighted(&[4, 3, if is_compacted { 7 } else { 4 }]) {
-            _ if plot.is_some() => configs.push((LOCAL_BYTES, 0.to_string())),
+            _ if scenario.is_some() => configs.push((LOCAL_BYTES, 0.to_string())),
             0 => configs.push((LOCAL_BYTES, (random.below(3) * 1_000).to_string())),
             1 => configs.push((LOCAL_MS, random.between(1, 1_000).to_string())),
             _ => {}
@@ -122,7 +123,7 @@ impl Plan {
         if random.percent(20) {
             configs.push(("segment.ms", random.between(100, 600).to_string()));
         }
-        if plot.is_none() && random.percent(20) {
+        if scenario.is_none() && random.percent(20) {
             configs.push(("remote.copy.lag.ms", random.between(1, 1_000).to_string()));
         }
         if policy.is_cached && random.percent(50) {
@@ -135,19 +136,19 @@ impl Plan {
             tiers,
             is_table,
             changeable: CHANGEABLE.into_iter().filter(|_| random.percent(25)).collect(),
-            has_future_timestamps: plot.is_none() && random.percent(25),
+            has_future_timestamps: scenario.is_none() && random.percent(25),
             wrong_clock: (nodes > 2 && random.percent(30)).then(|| random.between(1, nodes as u64) as i32),
             fills_disks: tiers && !is_table && !expires && random.percent(40),
             topic: workload.topics()[0].0,
             policy,
             configs,
             settings: settings(random),
-            plot,
+            scenario,
             is_encrypted: random.percent(25),
-            has_transactions: plot.is_none() && random.percent(50),
+            has_transactions: scenario.is_none() && random.percent(50),
             deletes_records: !is_table && random.percent(40),
-            toggles: tiers && random.percent(35),
-            has_passing_topic: random.percent(20),
+            toggles_tiering: tiers && random.percent(35),
+            has_transient_topic: random.percent(20),
         }
     }
 
@@ -184,7 +185,7 @@ pub(super) fn config(topic: &str, name: &str, value: Option<String>) -> Record {
 }
 
 impl World {
-    /// The records that create the topic that stays.
+    /// The records that create the permanent topic.
     pub(in crate::cluster) fn new_tiered_topic(&self, image: &Image) -> Vec<Record> {
         let plan = self.plan();
         self.topic_records(image, plan.topic, Uuid::from_u128(FIRST_TOPIC_ID), &plan.configs)

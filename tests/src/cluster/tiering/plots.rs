@@ -1,4 +1,4 @@
-//! Scripted faults that are rare by chance. Their runs have three nodes, and a topic that keeps nothing uploaded on the disks.
+//! Scripted scenarios that random faults rarely produce. They use three nodes and a topic with no local retention.
 
 use std::sync::Arc;
 
@@ -15,79 +15,80 @@ use crate::cluster::world::World;
 use crate::simulation::{Broken, Random};
 
 const AHEAD: &str = "a leader does not change a store that is ahead of its log";
-/// Of so many seeds, the last ones play the plots.
+/// In each block of this many seeds, the last seeds run the scenarios.
 const PERIOD: u64 = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Plot {
-    /// A leader hears that tiering is disabled, and not that it is enabled again.
+pub(super) enum Scenario {
+    /// A leader learns that tiering is disabled, but misses that it is re-enabled.
     StaleDisable,
-    /// A follower's disk fills up while the store is down, and stays as small.
+    /// A follower's disk fills up while the store is down, and gets no extra space.
     FullFollower,
     /// Another copy of the cluster has written a manifest.
     StoreAhead,
-    /// A leader is deposed and elected again while a slow store holds up its round. Then it is isolated in another.
+    /// A leader is deposed and re-elected while a slow store delays its upload round. It is then isolated during a
+    /// later round.
     Reelected,
-    /// Commits take longer than a round, and then a new leader is slow to be established.
+    /// Commits take longer than an upload round, and then a new leader is slow to become established.
     SlowSyncs,
-    /// A leader that has not compacted its log begins the first upload, and one that has takes over.
+    /// A leader with an uncompacted log starts the first upload, and a replica with a compacted log takes over.
     CleanedDifferently,
     /// Replicas that lack the front of the log compact the rest sooner than the leader compacts the remote log.
     CleanedLocally,
     /// The followers remove uploaded segments early. Then tiering is disabled, and the leader restarts.
     DisabledAfterEviction,
-    /// Both followers drop batches while the store is down, and their disks stay as small.
+    /// Both followers run out of space and drop batches while the store is down. Their disks get no extra space.
     FullMajority,
     /// While tiering is being disabled, the only replica that has the oldest records loses its disk.
     BackfillSourceLost,
 }
 
-impl Plot {
+impl Scenario {
     pub(super) fn of(seed: u64) -> Option<Self> {
         let from_end = PERIOD - 1 - (seed - FIRST_COMBINED) % PERIOD;
         let all = [
-            Plot::StoreAhead,
-            Plot::FullFollower,
-            Plot::StaleDisable,
-            Plot::Reelected,
-            Plot::SlowSyncs,
-            Plot::CleanedDifferently,
-            Plot::CleanedLocally,
-            Plot::DisabledAfterEviction,
-            Plot::FullMajority,
-            Plot::BackfillSourceLost,
+            Scenario::StoreAhead,
+            Scenario::FullFollower,
+            Scenario::StaleDisable,
+            Scenario::Reelected,
+            Scenario::SlowSyncs,
+            Scenario::CleanedDifferently,
+            Scenario::CleanedLocally,
+            Scenario::DisabledAfterEviction,
+            Scenario::FullMajority,
+            Scenario::BackfillSourceLost,
         ];
         all.get(from_end as usize).copied()
     }
 }
 
 impl World {
-    /// Returns whether the run has a plot.
-    pub(super) fn play_tiered_plot(&mut self) -> Result<bool, Broken> {
-        let Some(plot) = self.plan().plot else {
+    /// Returns whether the run has a scenario.
+    pub(super) fn run_tiered_scenario(&mut self) -> Result<bool, Broken> {
+        let Some(scenario) = self.plan().scenario else {
             return Ok(false);
         };
         self.is_faulty = false;
         self.step_until("the cluster is founded", World::all_know_the_voters)?;
-        if plot == Plot::CleanedLocally {
+        if scenario == Scenario::CleanedLocally {
             self.change_settings(|it| it.compaction_map_bytes = 24 * 3);
         }
         self.step_until("records are only in the store", |world| {
-            plot == Plot::CleanedDifferently || world.main_leader().is_some_and(|(_, it)| it.start_offset() > 0)
+            scenario == Scenario::CleanedDifferently || world.main_leader().is_some_and(|(_, it)| it.start_offset() > 0)
         })?;
-        match plot {
-            Plot::StaleDisable => self.enable_again_unheard()?,
-            Plot::FullFollower => self.fill_a_follower()?,
-            Plot::StoreAhead => self.write_as_another_copy()?,
-            Plot::Reelected => self.reelect_within_rounds()?,
-            Plot::SlowSyncs => self.slow_down_commits()?,
-            Plot::CleanedDifferently => self.interrupt_the_first_upload()?,
-            Plot::DisabledAfterEviction => self.disable_after_eviction()?,
-            Plot::FullMajority => {
+        match scenario {
+            Scenario::StaleDisable => self.hide_reenabling()?,
+            Scenario::FullFollower => self.fill_a_follower()?,
+            Scenario::StoreAhead => self.write_as_another_copy()?,
+            Scenario::Reelected => self.reelect_within_rounds()?,
+            Scenario::SlowSyncs => self.slow_down_commits()?,
+            Scenario::CleanedDifferently => self.interrupt_the_first_upload()?,
+            Scenario::DisabledAfterEviction => self.disable_after_eviction()?,
+            Scenario::FullMajority => {
                 self.fill_disks_during_outage(|it, _| it.leader_epoch().is_none().then_some(24_000))?
             }
-            Plot::BackfillSourceLost => self.lose_backfill_source()?,
-            Plot::CleanedLocally => {
+            Scenario::BackfillSourceLost => self.lose_backfill_source()?,
+            Scenario::CleanedLocally => {
                 self.run_until(self.now + 1_000)?;
                 self.configure(LOCAL_BYTES, None);
                 self.run_until(self.now + 4_000)?;
@@ -99,7 +100,7 @@ impl World {
         Ok(true)
     }
 
-    fn enable_again_unheard(&mut self) -> Result<(), Broken> {
+    fn hide_reenabling(&mut self) -> Result<(), Broken> {
         let controller = self.controller().expect("nothing has failed").meta().node_id;
         let stale = controller % 3 + 1;
         let partition = self.make_leader(stale)?;
@@ -110,7 +111,7 @@ impl World {
         self.set_tiered(false);
         self.step_until("the leader hears it", |_| !partition.remote_rules().is_enabled)?;
         let metadata = self.member(stale).node.as_ref().expect("it runs").metadata_partition();
-        self.unheard.insert((stale, metadata.id));
+        self.blocked_groups.insert((stale, metadata.id));
         self.set_tiered(true);
         self.run_until(self.now + 200)?;
         self.tiering().may_disable = false;
@@ -148,7 +149,7 @@ impl World {
 
     fn lose_backfill_source(&mut self) -> Result<(), Broken> {
         let (leader, _) = self.evict_on_followers()?;
-        // So that they cannot copy the leader's log.
+        // Leave the followers too little space to copy the leader's log.
         for member in self.members.iter_mut().filter(|it| it.id != leader) {
             member.fill_disk(member.reserve_bytes() * 9 / 10);
         }
@@ -170,7 +171,7 @@ impl World {
         self.step_until("the leader hears it", |_| !partition.remote_rules().is_enabled)?;
         let start = partition.start_offset();
         self.stop(leader, "stopped in order", |member, _| member.stop());
-        self.settle_until(|world| {
+        self.poll_until(|world| {
             let replicas = world.replicas_of(world.plan().topic).into_iter();
             let whole = replicas.filter(|(_, it)| it.remote_pointer().is_none() && it.start_offset() == start);
             require(whole.count() == 3, "not every replica gets the old leader's records")
@@ -235,7 +236,7 @@ impl World {
         self.members.iter_mut().for_each(|it| it.sync_ms = 250);
         for to in [leader % 3 + 1, leader] {
             self.run_until(self.now + 1_000)?;
-            self.hand_over_to(to);
+            self.transfer_leadership(to);
             self.run_until(self.now + 1_000)?;
         }
         Ok(())
@@ -265,7 +266,7 @@ impl World {
 
     fn make_leader(&mut self, id: i32) -> Result<Arc<Partition>, Broken> {
         for _ in 0..10 {
-            self.hand_over_to(id);
+            self.transfer_leadership(id);
             self.run_until(self.now + 100)?;
             match self.main_leader() {
                 Some((leader, it)) if leader == id && it.established_epoch().is_some() => return Ok(it),

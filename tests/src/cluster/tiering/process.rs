@@ -1,4 +1,5 @@
-//! The tiered storage of one process: its tasks, its way to the store, and the clients that read from it. All end with it.
+//! The per-process state of tiered runs: tasks, object store access and reading clients. All are dropped when the
+//! process ends.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,10 +25,10 @@ pub(in crate::cluster) struct Process {
     pub(super) tables: Option<Arc<tables::Tables>>,
 }
 
-/// The store that a node reaches.
+/// A node's access to the object store, which may point at the wrong bucket.
 ///
-/// No check could notice a store that is replaced and back within one round. So the wrong one is either there from the start until it is
-/// put right, or from some moment until the process ends.
+/// A node cannot detect a store that is swapped and restored within one upload round. So the bucket is wrong either
+/// from startup until it is fixed, or from some point until the process ends.
 pub(super) struct Mount {
     stores: [SimulatedStore; 2],
     pub(super) is_wrong: AtomicBool,
@@ -38,7 +39,7 @@ pub(super) struct Mount {
 struct FixedKey(Arc<dyn Cipher>);
 
 impl Process {
-    /// Runs the tasks that are due. Returns whether any was.
+    /// Runs the tasks that are due. Returns whether any ran.
     pub(super) fn run(&self) -> bool {
         self.runtime.advance_to(self.clock.monotonic_ms())
     }
@@ -51,7 +52,7 @@ impl Drop for Process {
 }
 
 impl World {
-    /// A node has started.
+    /// Sets up tiered storage on a node that has just started.
     pub(in crate::cluster) fn start_tiering(&mut self, id: i32) {
         let is_wrong = self.is_faulty && self.random.percent(10) && self.knows_owner(id);
         let runtime = SimulatedRuntime::new(self.random.next());
@@ -85,14 +86,14 @@ impl World {
         member.tiering = Some(process);
     }
 
-    /// Until the store is claimed, any bucket is the right one.
+    /// Until the cluster has claimed a store, no bucket counts as wrong.
     pub(super) fn knows_owner(&self, id: i32) -> bool {
         let node = self.member(id).node.as_ref();
         node.is_some_and(|it| it.remote_owner().is_ok())
     }
 }
 
-/// The nodes' keys, and the cipher that they lead to.
+/// The nodes' encryption keys and the resulting cipher.
 pub(super) fn keys() -> (Arc<dyn Keys>, Arc<dyn Cipher>) {
     let keys = MasterKeys::new(MasterKey::new(&[1; KEY_LEN]), Vec::new(), Entropy::of_a_seed(1));
     let cipher = keys.new_data_key().and_then(|sealed| keys.cipher(&sealed));

@@ -1,4 +1,5 @@
-//! Appends batches and markers at whoever leads. Nobody waits for them: the model learns from the replicas which are committed.
+//! Appends batches and markers at a leader without waiting for acknowledgements. The model learns from the replicas
+//! which are committed.
 
 use std::sync::Arc;
 
@@ -6,13 +7,13 @@ use node::{Commit, Node, Partition};
 use storage::compression::Codec;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
-use super::plan::PASSING;
+use super::plan::TRANSIENT;
 use crate::cluster::world::World;
 use crate::simulation::{Broken, Random};
 
 /// The ids of the transactional producers.
 const PRODUCERS: [i64; 2] = [1, 2];
-/// Records that a leader may have uncommitted.
+/// Maximum number of uncommitted records at a leader.
 const MAX_IN_FLIGHT: i64 = 30;
 /// Keys in use at a time. They retire as the log grows, so that no later record hides a resurrected one.
 const LIVE_KEYS: u64 = 8;
@@ -22,7 +23,7 @@ impl World {
     pub(super) fn produce_tiered(&mut self) -> Result<(), Broken> {
         let topic = match self.random.below(10) {
             0..4 => self.plan().topic,
-            4 => PASSING,
+            4 => TRANSIENT,
             _ => return Ok(()),
         };
         let leaders = self.leaders_of(topic, 0);
@@ -33,10 +34,10 @@ impl World {
         if reader.end_offset() > reader.high_watermark().offset + MAX_IN_FLIGHT {
             return Ok(());
         }
-        self.look_at_tiers(id)?;
+        self.observe_tiers(id)?;
         let node = self.member(id).node.clone().expect("it leads");
         let base_offset = reader.end_offset();
-        // A batch whose append has failed may be in the log all the same.
+        // A batch may be in the log even if its append failed.
         if let Some(epoch) = partition.leader_epoch()
             && let Some(batch) = self.append_next(&node, &partition)
             && let Some(log) = self.tiering().logs.get_mut(&partition.id)
@@ -55,7 +56,7 @@ impl World {
             let is_open = entry.is_some_and(|it| it.transaction_first_offset().is_some());
             (last.map_or(0, |last| last + 1), is_open)
         })?;
-        let mut now_ms = self.member(node.meta().node_id).clock.latest_wall_ms();
+        let mut now_ms = self.member(node.meta().node_id).clock.true_wall_ms();
         if self.plan().has_future_timestamps && self.random.percent(3) {
             now_ms += 3_600_000;
         }
@@ -87,7 +88,7 @@ impl World {
             return None;
         };
         if let Ok(appended) = appended {
-            // It hurries the flush.
+            // Creating a `Commit` requests a prompt flush.
             drop(Commit::new(partition.clone(), appended.end()));
             self.report.outcome("written");
         }

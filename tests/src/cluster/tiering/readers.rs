@@ -1,5 +1,5 @@
-//! Clients that read from each replica, leader or not, and compare what they get with the model. A slow or failing store may delay them,
-//! and nothing else.
+//! Clients that read from leaders and followers and compare the results with the model. A slow or failing store may
+//! delay reads, but must not change their results.
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -18,22 +18,23 @@ use super::{Log, Tiering};
 use crate::cluster::world::World;
 use crate::simulation::{Broken, Random, Report};
 
-const READS: &str = "either tier has the committed records and their transactions' outcomes, and none is skipped";
+const READS_MATCH_MODEL: &str =
+    "either tier has the committed records and their transactions' outcomes, and none is skipped";
 const IN_RANGE: &str = "an offset is out of range exactly if it is below the log start offset";
 const BY_TIME: &str = "a lookup by time finds the first such record from the log start offset on";
 const NO_RESURRECTION: &str = "both tiers together have no value without the tombstone that followed it";
-const MATCHES: &str = "a leader finds that the right store matches its log";
-/// Fetches of one consumer in a turn, if each succeeds at once.
-const FETCHES_PER_TURN: usize = 4;
+const STORE_MATCHES_LOG: &str = "a leader finds that the right store matches its log";
+/// Maximum fetches per consumer and tick.
+const FETCHES_PER_TICK: usize = 4;
 
-type Found = Result<Option<TimestampedOffset>, RemoteError>;
+type LookupResult = Result<Option<TimestampedOffset>, RemoteError>;
 
 /// The clients of one process.
 #[derive(Default)]
 pub(super) struct Readers {
     consumer: Option<Consumer>,
     lookup: Option<Lookup>,
-    /// After the faults: whether the consumer is to read the whole log, and whether it has.
+    /// `Some(false)` while the final read of the whole log is in progress, and `Some(true)` after it.
     pub(super) has_read_all: Option<bool>,
     /// The offsets of the records that the last consumer got.
     pub(super) present: Vec<i64>,
@@ -47,14 +48,14 @@ struct Consumer {
 }
 
 struct Lookup {
-    /// `None` for the largest.
+    /// `None` looks up the maximum timestamp.
     timestamp: Option<i64>,
     offsets: Range<i64>,
     losses: u64,
-    found: Pin<Box<dyn Future<Output = Found>>>,
+    found: Pin<Box<dyn Future<Output = LookupResult>>>,
 }
 
-/// A replica, and what it is compared with.
+/// A replica and its reference model.
 struct Replica<'a> {
     node: &'a Arc<Node>,
     partition: &'a Arc<Partition>,
@@ -72,18 +73,19 @@ impl World {
         else {
             return Ok(());
         };
-        // Clients verify checksums themselves. By the last reading, the corruption must have been repaired.
-        if member.is_damaged && process.readers.has_read_all.is_none() {
+        // Skip corrupt disks, since real clients verify checksums. The corruption must be repaired before the final
+        // read.
+        if member.is_corrupt && process.readers.has_read_all.is_none() {
             return Ok(());
         }
         let in_context = |it: Broken| Broken::new(it.invariant, format!("{partition} of node {id}: {}", it.detail));
-        // The drain of a ring may have moved the high watermark since the last look.
+        // Draining a write-ahead ring may have advanced the high watermark since the model was last updated.
         let is_known = |model: &Model| partition.reader().high_watermark().offset <= model.end();
         if random.percent(5) {
             let error = node.remote_status(partition).and_then(|it| it.upload_error);
             let may_diverge = tiering.may_diverge || process.mount.needs_restart.load(Relaxed);
             if let Some(error) = error.filter(|it| it.contains("does not match") && !may_diverge) {
-                return Err(in_context(Broken::new(MATCHES, error)));
+                return Err(in_context(Broken::new(STORE_MATCHES_LOG, error)));
             }
             if tiering.logs.get(&partition.id).is_some_and(|it| is_known(&it.model)) {
                 tiering.check_both_tiers(partition).map_err(in_context)?;
@@ -126,7 +128,7 @@ impl Readers {
                 max_bytes: if reads_all { 4_000 } else { random.between(1, 1_500) },
             });
         }
-        for _ in 0..FETCHES_PER_TURN {
+        for _ in 0..FETCHES_PER_TICK {
             let Some(consumer) = &mut self.consumer else { break };
             let position = consumer.position;
             if position < consumer.until.min(visible.end(consumer.isolation).offset) {
@@ -187,19 +189,19 @@ impl Consumer {
         };
         let aborted = (self.isolation == Isolation::Committed).then_some(&aborted[..]);
         let next = model.check_copy((from, from), &bytes.into(), aborted, present);
-        self.position = next.map_err(|what| Broken::new(READS, what))?;
+        self.position = next.map_err(|what| Broken::new(READS_MATCH_MODEL, what))?;
         Ok(())
     }
 }
 
 impl Lookup {
-    /// As ListOffsets does it.
+    /// Starts a lookup by timestamp, as ListOffsets does.
     fn begin(replica: &Replica<'_>, random: &mut Random) -> Option<Self> {
         let (node, partition) = (replica.node.clone(), replica.partition.clone());
         let (reader, limit) = (partition.reader(), replica.visible().committed);
         let offsets = partition.log_start_offset()..limit.offset;
         let near = offsets.start - 10 + random.below((offsets.end - offsets.start).max(0) as u64 + 10) as i64;
-        let timestamp = replica.model.stamp_of(near).filter(|_| random.percent(80));
+        let timestamp = replica.model.timestamp_and_epoch(near).filter(|_| random.percent(80));
         let timestamp = timestamp.map(|(timestamp, _)| timestamp + random.below(2) as i64);
         let local = match timestamp {
             Some(timestamp) => {
@@ -228,7 +230,7 @@ impl Lookup {
     fn check(&self, found: Option<TimestampedOffset>, model: &Model) -> Result<(), Broken> {
         let is_real = found.is_none_or(|it| {
             self.offsets.contains(&it.offset)
-                && model.stamp_of(it.offset) == Some((it.timestamp, it.leader_epoch))
+                && model.timestamp_and_epoch(it.offset) == Some((it.timestamp, it.leader_epoch))
                 && Some(it.timestamp) >= self.timestamp
         });
         let better = model.required(self.offsets.clone()).find(|it| match self.timestamp {
@@ -251,7 +253,8 @@ impl Replica<'_> {
 }
 
 impl Tiering {
-    /// Checks what a consumer of a compacted log would get if it read everything at this moment. A slower one may miss tombstones.
+    /// Checks what a consumer would get if it read the whole compacted log at this instant. A slower consumer may miss
+    /// tombstones.
     fn check_both_tiers(&mut self, partition: &Partition) -> Result<(), Broken> {
         let (start, mut from) = (partition.log_start_offset(), partition.first_local_read());
         let pointer = partition.remote_pointer().filter(|_| start < from);
@@ -274,7 +277,7 @@ impl Tiering {
                 return Ok(());
             };
             let next = model.check_copy((from, from + 1), &Bytes::from(bytes), None, &mut present);
-            from = next.map_err(|what| Broken::new(READS, what))?;
+            from = next.map_err(|what| Broken::new(READS_MATCH_MODEL, what))?;
         }
         (model.check_keys(&present, from)).map_err(|what| Broken::new(NO_RESURRECTION, what))
     }

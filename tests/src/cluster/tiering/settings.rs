@@ -29,7 +29,7 @@ pub(super) const CHANGEABLE: [&str; 16] = [
 ];
 
 impl World {
-    /// Gives one of the plan's changeable settings a new value, or its first one.
+    /// Sets a random changeable setting to a new value or back to its initial value.
     pub(super) fn change_setting(&mut self) {
         let mut random = Random::new(self.random.next());
         let plan = self.plan();
@@ -56,7 +56,8 @@ impl World {
 }
 
 impl Tiering {
-    /// Takes the retention settings of an image that is newer than all before. What the old ones allowed to expire may still go.
+    /// Adopts the retention settings of `image` if it is the newest so far. Records that expired under the old settings
+    /// may still be deleted.
     pub(super) fn follow_settings(&mut self, image: &Image, wall_ms: i64) {
         let Some(topic) = image
             .topic(self.plan.topic)

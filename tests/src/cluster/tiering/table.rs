@@ -1,4 +1,4 @@
-//! The table engine on a topic with `kv.enable`: the rows that a leader returns are the model's.
+//! Runs the table engine on a topic with `kv.enable`, and checks the leader's rows against the model.
 
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
@@ -17,7 +17,7 @@ use crate::simulation::Broken;
 
 const ROWS: &str = "a table returns each key's latest committed value, or an error";
 
-/// Runs the engine's tasks. A table with one partition asks no other node.
+/// Runs the engine's tasks. A single-partition table sends no RPCs.
 struct Tasks(Arc<SimulatedRuntime>);
 
 struct Observer(Weak<Tables>);

@@ -1,7 +1,7 @@
-//! What clients have done and been told, and what must follow from that.
+//! Records the transactional clients' history and checks its invariants.
 //!
-//! A transaction has one fate. Whatever shows it (an answer, a record that is read, an offset, a successor's beginning) is held against
-//! all that has shown it before.
+//! A transaction has exactly one outcome. Each piece of evidence (a response, a consumed record, a fetched offset, a
+//! successor's initialization) is checked against the earlier evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -9,96 +9,95 @@ use std::rc::Rc;
 use node::Isolation;
 
 use super::COMPACTED;
-use crate::cluster::stage::Place;
+use crate::cluster::stage::TopicPartition;
 use crate::simulation::Broken;
 
-const ONE_FATE: &str = "a transaction is committed or aborted, and never both";
-const NOT_ASKED: &str = "nothing is shown of a transaction that its producer has not asked to commit";
-const ALL: &str = "a reader gets all of a committed transaction, once";
+const ONE_OUTCOME: &str = "a transaction is committed or aborted, and never both";
+const NO_UNREQUESTED_COMMIT: &str = "nothing is shown of a transaction that its producer has not asked to commit";
+const EXACTLY_ONCE: &str = "a reader gets all of a committed transaction, once";
 const OFFSETS: &str = "offsets move with their transaction";
 
-/// Counts the transactions. It is also the offset that one commits for its group.
-pub(super) type Number = usize;
+/// A transaction's sequence number. It is also the offset that the transaction commits for its group.
+pub(super) type TxnNumber = usize;
 
 #[derive(Debug)]
 struct Transaction {
     id: Rc<str>,
     has_offset: bool,
-    is_asked_to_commit: bool,
-    /// Whether it is committed, and what has shown that first.
-    fate: Option<(bool, String)>,
+    is_commit_requested: bool,
+    /// Whether the transaction committed, and the first evidence of that.
+    outcome: Option<(bool, String)>,
 }
 
 /// A record that was sent.
 #[derive(Debug)]
 struct Write {
-    transaction: Number,
-    place: Place,
+    transaction: TxnNumber,
+    partition: TopicPartition,
     key: u8,
-    /// As it was acknowledged.
+    /// The acknowledged offset.
     offset: Option<i64>,
 }
 
-/// What is known of a transactional id, and of the group of the same name.
+/// The known state of a transactional id and of the group with the same name.
 #[derive(Debug, Default)]
 struct Application {
-    /// Who was told its epoch before this time is fenced.
+    /// Producers that received their epoch before this time are fenced.
     fenced_before: u64,
     commits: u64,
-    /// The highest offset that is known to be committed, and the highest that was shown.
+    /// The highest offset known to be committed. `fetched_offset` is the highest that OffsetFetch returned.
     committed_offset: Option<i64>,
-    shown_offset: Option<i64>,
+    fetched_offset: Option<i64>,
 }
 
-/// A stretch of a partition that one consumer has read.
+/// A contiguous range of a partition that one consumer has read.
 #[derive(Debug)]
-pub(super) struct Pass {
-    place: Place,
+pub(super) struct Scan {
+    partition: TopicPartition,
     pub(super) isolation: Isolation,
     from: i64,
     pub(super) until: i64,
-    /// The writes, by their offsets.
-    got: BTreeMap<i64, usize>,
+    /// Write ids by offset.
+    delivered: BTreeMap<i64, usize>,
 }
 
-impl Pass {
-    pub(super) fn new(place: &Place, isolation: Isolation, from: i64) -> Self {
-        Pass {
-            place: place.clone(),
+impl Scan {
+    pub(super) fn new(partition: &TopicPartition, isolation: Isolation, from: i64) -> Self {
+        Scan {
+            partition: partition.clone(),
             isolation,
             from,
             until: from,
-            got: BTreeMap::new(),
+            delivered: BTreeMap::new(),
         }
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     transactions: Vec<Transaction>,
     writes: Vec<Write>,
     applications: BTreeMap<Rc<str>, Application>,
-    pub(super) passes: Vec<Pass>,
+    pub(super) scans: Vec<Scan>,
 }
 
 impl Ledger {
-    pub(super) fn begin(&mut self, id: &Rc<str>) -> Number {
+    pub(super) fn begin(&mut self, id: &Rc<str>) -> TxnNumber {
         self.application(id);
         self.transactions.push(Transaction {
             id: id.clone(),
             has_offset: false,
-            is_asked_to_commit: false,
-            fate: None,
+            is_commit_requested: false,
+            outcome: None,
         });
         self.transactions.len() - 1
     }
 
-    /// Answers the number that the record is to carry.
-    pub(super) fn send_record(&mut self, transaction: Number, place: &Place, key: u8) -> usize {
+    /// Returns the write id to embed in the record.
+    pub(super) fn send_record(&mut self, transaction: TxnNumber, partition: &TopicPartition, key: u8) -> usize {
         self.writes.push(Write {
             transaction,
-            place: place.clone(),
+            partition: partition.clone(),
             key,
             offset: None,
         });
@@ -109,78 +108,83 @@ impl Ledger {
         self.writes[write].offset = Some(offset);
     }
 
-    pub(super) fn send_offset(&mut self, number: Number) {
+    pub(super) fn send_offset(&mut self, number: TxnNumber) {
         self.transactions[number].has_offset = true;
     }
 
-    /// A new producer has got its epoch, for which it had asked at this time.
-    pub(super) fn fence(&mut self, id: &Rc<str>, asked: u64) {
+    /// Records that a new producer received an epoch, which fences the producers initialized before its request.
+    pub(super) fn fence(&mut self, id: &Rc<str>, requested_at: u64) {
         let application = self.application(id);
-        application.fenced_before = application.fenced_before.max(asked);
+        application.fenced_before = application.fenced_before.max(requested_at);
     }
 
-    /// All of it is acknowledged, and its producer, which has had its epoch `since`, is about to commit.
-    pub(super) fn ask_to_commit(&mut self, number: Number, since: u64) -> Result<(), Broken> {
+    /// Records that a fully acknowledged transaction is about to commit. Its producer received its epoch at time
+    /// `since`.
+    pub(super) fn request_commit(&mut self, number: TxnNumber, since: u64) -> Result<(), Broken> {
         let transaction = &mut self.transactions[number];
-        transaction.is_asked_to_commit = true;
+        transaction.is_commit_requested = true;
         match since < self.applications[&transaction.id].fenced_before {
-            true => self.settle(number, false, || "its producer was fenced".to_owned()),
+            true => self.record_outcome(number, false, || "its producer was fenced".to_owned()),
             false => Ok(()),
         }
     }
 
-    pub(super) fn acknowledge_end(&mut self, number: Number, commits: bool) -> Result<(), Broken> {
+    pub(super) fn acknowledge_end(&mut self, number: TxnNumber, commits: bool) -> Result<(), Broken> {
         let id = self.transactions[number].id.clone();
         self.application(&id).commits += u64::from(commits);
-        self.settle(number, commits, || "its producer was told so".to_owned())
+        self.record_outcome(number, commits, || "its producer was told so".to_owned())
     }
 
-    /// A consumer hands a record to its application.
-    pub(super) fn deliver(&mut self, pass: &mut Pass, offset: i64, write: usize) -> Result<(), Broken> {
-        pass.got.insert(offset, write);
-        if pass.isolation == Isolation::Uncommitted {
+    /// Records and checks a record that a consumer passes to its application.
+    pub(super) fn deliver(&mut self, scan: &mut Scan, offset: i64, write: usize) -> Result<(), Broken> {
+        scan.delivered.insert(offset, write);
+        if scan.isolation == Isolation::Uncommitted {
             return Ok(());
         }
         let sent = &self.writes[write];
         let (transaction, acknowledged) = (sent.transaction, sent.offset);
-        let what = || format!("record {write} is read at {offset} of {:?}", pass.place);
-        self.settle(transaction, true, what)?;
+        let what = || format!("record {write} is read at {offset} of {:?}", scan.partition);
+        self.record_outcome(transaction, true, what)?;
         match acknowledged == Some(offset) {
             true => Ok(()),
-            false => Err(Broken::new(ALL, format!("{}, and was put at {acknowledged:?}", what()))),
+            false => Err(Broken::new(
+                EXACTLY_ONCE,
+                format!("{}, and was put at {acknowledged:?}", what()),
+            )),
         }
     }
 
-    /// The least that a group's coordinator may answer from now on. Only who asks for stable offsets waits for markers.
-    pub(super) fn least_offset(&self, id: &str, is_stable: bool) -> Option<i64> {
+    /// The lowest offset that the group's coordinator may return from now on. Only requests for stable offsets wait for
+    /// markers.
+    pub(super) fn min_offset(&self, id: &str, is_stable: bool) -> Option<i64> {
         let application = &self.applications[id];
         match is_stable {
             true => application.committed_offset,
-            false => application.shown_offset,
+            false => application.fetched_offset,
         }
     }
 
-    /// A coordinator has answered this offset; a negative one for none.
-    pub(super) fn show_offset(&mut self, id: &Rc<str>, shown: i64, least: Option<i64>) -> Result<(), Broken> {
-        let Ok(number) = Number::try_from(shown) else {
-            return least.map_or(Ok(()), |least| {
-                Err(Broken::new(OFFSETS, format!("{id} has no offset after {least}")))
+    /// Checks an offset returned by OffsetFetch. A negative value means no offset.
+    pub(super) fn check_offset(&mut self, id: &Rc<str>, found: i64, floor: Option<i64>) -> Result<(), Broken> {
+        let Ok(number) = TxnNumber::try_from(found) else {
+            return floor.map_or(Ok(()), |floor| {
+                Err(Broken::new(OFFSETS, format!("{id} has no offset after {floor}")))
             });
         };
         let sender = self.transactions.get(number);
-        if Some(shown) < least || !sender.is_some_and(|it| it.id == *id && it.has_offset) {
-            return Err(Broken::new(OFFSETS, format!("{id} has {shown} after {least:?}")));
+        if Some(found) < floor || !sender.is_some_and(|it| it.id == *id && it.has_offset) {
+            return Err(Broken::new(OFFSETS, format!("{id} has {found} after {floor:?}")));
         }
         let application = self.application(id);
-        application.shown_offset = application.shown_offset.max(Some(shown));
-        self.settle(number, true, || "its offset is shown".to_owned())
+        application.fetched_offset = application.fetched_offset.max(Some(found));
+        self.record_outcome(number, true, || "its offset is shown".to_owned())
     }
 
     pub(super) fn ids(&self) -> Vec<Rc<str>> {
         self.applications.keys().cloned().collect()
     }
 
-    /// Those of the last transactions.
+    /// The transactional ids of the most recent transactions.
     pub(super) fn recent_ids(&self) -> Vec<Rc<str>> {
         self.transactions.iter().rev().take(8).map(|it| it.id.clone()).collect()
     }
@@ -189,55 +193,59 @@ impl Ledger {
         self.applications.get(id).map_or(0, |it| it.commits)
     }
 
-    /// In the end, when all is read and every group's stable offset was shown: nothing is missing of what is committed.
+    /// Final check, after all records and stable offsets have been read: nothing committed is missing.
     pub(super) fn audit(&self) -> Result<(), Broken> {
         for (id, application) in &self.applications {
-            if application.shown_offset != application.committed_offset {
+            if application.fetched_offset != application.committed_offset {
                 return Err(Broken::new(OFFSETS, format!("{id} ends as {application:?}")));
             }
         }
-        let is_committed = |write: &Write| matches!(self.transactions[write.transaction].fate, Some((true, _)));
-        // What the cleaner has to leave.
+        let is_committed = |write: &Write| matches!(self.transactions[write.transaction].outcome, Some((true, _)));
+        // The records that compaction must keep.
         let mut latest = BTreeMap::new();
         for write in self.writes.iter().filter(|write| is_committed(write)) {
-            let offset = latest.entry((&write.place, write.key)).or_default();
+            let offset = latest.entry((&write.partition, write.key)).or_default();
             *offset = write.offset.max(*offset);
         }
-        for pass in &self.passes {
-            let is_due = |write: &Write| match &*write.place.0 {
-                COMPACTED => latest.get(&(&write.place, write.key)) == Some(&write.offset),
-                _ => pass.isolation == Isolation::Uncommitted || is_committed(write),
+        for scan in &self.scans {
+            let is_due = |write: &Write| match &*write.partition.0 {
+                COMPACTED => latest.get(&(&write.partition, write.key)) == Some(&write.offset),
+                _ => scan.isolation == Isolation::Uncommitted || is_committed(write),
             };
-            let passed = self.writes.iter().enumerate().filter(|(_, it)| it.place == pass.place);
+            let passed = self
+                .writes
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| it.partition == scan.partition);
             for (number, write) in passed.filter(|(_, write)| is_due(write)) {
-                let offset = write.offset.filter(|offset| (pass.from..pass.until).contains(offset));
-                if offset.is_some_and(|offset| pass.got.get(&offset) != Some(&number)) {
-                    let (isolation, transaction) = (pass.isolation, &self.transactions[write.transaction]);
+                let offset = write.offset.filter(|offset| (scan.from..scan.until).contains(offset));
+                if offset.is_some_and(|offset| scan.delivered.get(&offset) != Some(&number)) {
+                    let (isolation, transaction) = (scan.isolation, &self.transactions[write.transaction]);
                     let what = format!("who reads {isolation:?} misses {write:?} of {transaction:?}");
-                    return Err(Broken::new(ALL, what));
+                    return Err(Broken::new(EXACTLY_ONCE, what));
                 }
             }
-            if pass.got.values().collect::<BTreeSet<_>>().len() < pass.got.len() {
-                return Err(Broken::new(ALL, format!("a record is there twice: {pass:?}")));
+            if scan.delivered.values().collect::<BTreeSet<_>>().len() < scan.delivered.len() {
+                return Err(Broken::new(EXACTLY_ONCE, format!("a record is there twice: {scan:?}")));
             }
         }
         Ok(())
     }
 
-    fn settle(&mut self, number: Number, commits: bool, why: impl Fn() -> String) -> Result<(), Broken> {
+    fn record_outcome(&mut self, number: TxnNumber, commits: bool, why: impl Fn() -> String) -> Result<(), Broken> {
         let transaction = &mut self.transactions[number];
         let id = transaction.id.clone();
-        if commits && !transaction.is_asked_to_commit {
+        if commits && !transaction.is_commit_requested {
             let what = format!("transaction {number} of {id}: {}", why());
-            return Err(Broken::new(NOT_ASKED, what));
+            return Err(Broken::new(NO_UNREQUESTED_COMMIT, what));
         }
-        let (known, first) = transaction.fate.get_or_insert_with(|| (commits, why()));
+        let (known, first) = transaction.outcome.get_or_insert_with(|| (commits, why()));
         if *known != commits {
             let what = format!(
                 "transaction {number} of {id}: {known}, as {first}; {commits}, as {}",
                 why()
             );
-            return Err(Broken::new(ONE_FATE, what));
+            return Err(Broken::new(ONE_OUTCOME, what));
         }
         if commits && transaction.has_offset {
             let application = self.application(&id);

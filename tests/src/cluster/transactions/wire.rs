@@ -1,4 +1,5 @@
-//! Requests of clients on their way: they and their answers are delayed and lost, and requests come twice.
+//! The network between transactional clients and brokers. It delays and drops requests and responses, and duplicates
+//! requests.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -12,37 +13,35 @@ use weir_coordinator::service::transaction::is_retriable;
 
 use super::Stage;
 use crate::cluster::handler::Handler;
-use crate::cluster::stage::Place;
+use crate::cluster::stage::TopicPartition;
 
-/// So long a client waits for one answer, and so long it asks again.
-const PATIENCE_MS: u64 = 400;
-const RETRIES_MS: u64 = 3_000;
+const REQUEST_TIMEOUT_MS: u64 = 400;
+const RETRY_TIMEOUT_MS: u64 = 3_000;
 
-/// A producer that writes in its transaction.
+/// The identity that a transactional producer sends with its requests.
 #[derive(Debug, Clone)]
 pub(super) struct Identity {
-    /// The transactional id, which is the name of its group, too.
+    /// The transactional id, also used as the group id.
     pub(super) id: Rc<str>,
     pub(super) producer: Producer,
-    /// Whether it speaks version 2.
+    /// Whether the producer uses transaction version 2.
     pub(super) bumps_epoch: bool,
 }
 
-/// What the leader of some partition is asked.
+/// A request to a partition leader.
 #[derive(Clone)]
 pub(super) enum Request {
     Coordinate(Rc<str>, TransactionRequest),
-    Produce(Identity, Place, ProducedBatch),
+    Produce(Identity, TopicPartition, ProducedBatch),
     CommitOffset(Identity, i64),
     FetchOffset {
         group: Rc<str>,
         is_stable: bool,
     },
-    /// Records of `__transaction_state`, as a coordinator has left them long ago.
-    Inherit(ProducedBatch),
+    /// Appends records to `__transaction_state`, as if an earlier coordinator had written them.
+    InjectState(ProducedBatch),
 }
 
-/// What it answers.
 #[derive(Debug)]
 pub(super) enum Reply {
     TransactionResponse(TransactionResponse),
@@ -50,43 +49,43 @@ pub(super) enum Reply {
     Done,
 }
 
-pub(super) type Answer = Result<Reply, ResponseError>;
+pub(super) type ReplyResult = Result<Reply, ResponseError>;
 
-/// Where an answer goes, for as long as somebody waits for it.
-pub(super) type Asker = Weak<RefCell<Option<Answer>>>;
+/// Receives the response. It is dropped when the client stops waiting.
+pub(super) type ReplySlot = Weak<RefCell<Option<ReplyResult>>>;
 
 impl Request {
-    fn place(&self) -> Place {
+    fn partition(&self) -> TopicPartition {
         match self {
-            Request::Coordinate(..) | Request::Inherit(_) => (TRANSACTION_STATE_TOPIC.into(), 0),
-            Request::CommitOffset(..) | Request::FetchOffset { .. } => offsets_place(),
-            Request::Produce(_, place, _) => place.clone(),
+            Request::Coordinate(..) | Request::InjectState(_) => (TRANSACTION_STATE_TOPIC.into(), 0),
+            Request::CommitOffset(..) | Request::FetchOffset { .. } => offsets_partition(),
+            Request::Produce(_, tp, _) => tp.clone(),
         }
     }
 
-    /// Whether it may arrive when its sender has gone on. Before version 2 nothing tells an end or an offset from one of the
-    /// next transaction (KAFKA-17754).
-    fn may_linger(&self) -> bool {
+    /// Whether the request may arrive after its sender has timed out. Before transaction version 2, a late EndTxn or
+    /// offset commit is indistinguishable from the next transaction's (KAFKA-17754).
+    fn may_arrive_late(&self) -> bool {
         match self {
             Request::Coordinate(_, TransactionRequest::End { bumps_epoch, .. }) => *bumps_epoch,
             Request::CommitOffset(identity, _) => identity.bumps_epoch,
-            Request::Inherit(_) => false,
+            Request::InjectState(_) => false,
             _ => true,
         }
     }
 }
 
-/// Where all groups have their offsets.
-pub(super) fn offsets_place() -> Place {
+/// The `__consumer_offsets` partition of all groups.
+pub(super) fn offsets_partition() -> TopicPartition {
     (CONSUMER_OFFSETS_TOPIC.into(), 0)
 }
 
 impl Stage {
-    /// A client asks until it has an answer that is one, or is tired.
-    pub(super) async fn insist(self: &Rc<Self>, request: &Request) -> Answer {
-        let until = self.now.get() + RETRIES_MS;
+    /// Retries a request on retriable errors, for up to [`RETRY_TIMEOUT_MS`].
+    pub(super) async fn call_with_retries(self: &Rc<Self>, request: &Request) -> ReplyResult {
+        let until = self.now.get() + RETRY_TIMEOUT_MS;
         loop {
-            match self.call(request, PATIENCE_MS).await {
+            match self.call(request, REQUEST_TIMEOUT_MS).await {
                 Err(error) if is_retriable(error) && self.now.get() < until && !self.is_closing.get() => {
                     self.sleep(self.between(5, 60)).await;
                 }
@@ -95,40 +94,40 @@ impl Stage {
         }
     }
 
-    /// A client asks a node that takes itself for the leader.
-    pub(super) async fn call(self: &Rc<Self>, request: &Request, patience_ms: u64) -> Answer {
-        let place = request.place();
-        let leader = self.some_host(|host| host.partition(&place).is_some_and(|it| it.leader_epoch().is_some()));
-        let to = leader.map(|host| (host.id, host.life));
+    /// Sends a request to a node that believes it is the leader.
+    pub(super) async fn call(self: &Rc<Self>, request: &Request, timeout_ms: u64) -> ReplyResult {
+        let tp = request.partition();
+        let leader = self.random_host(|host| host.partition(&tp).is_some_and(|it| it.leader_epoch().is_some()));
+        let to = leader.map(|host| (host.id, host.incarnation));
         let to = to.ok_or(ResponseError::NotLeaderOrFollower)?;
         let answer = Rc::new(RefCell::new(None));
         self.send(to, request.clone(), Rc::downgrade(&answer), 0);
         let is_end = matches!(request, Request::Coordinate(_, TransactionRequest::End { .. }));
-        if self.mishap(if is_end { 30 } else { 6 }) {
+        if self.fault_chance(if is_end { 30 } else { 6 }) {
             self.send(to, request.clone(), Rc::downgrade(&answer), self.between(0, 150));
         }
-        let answer = self.within(patience_ms, || answer.take()).await;
+        let answer = self.within(timeout_ms, || answer.take()).await;
         answer.unwrap_or(Err(ResponseError::RequestTimedOut))
     }
 
-    fn send(self: &Rc<Self>, to: (i32, u64), request: Request, asker: Asker, after_ms: u64) {
+    fn send(self: &Rc<Self>, to: (i32, u64), request: Request, caller: ReplySlot, after_ms: u64) {
         let (stage, id) = (self.clone(), to.0);
         self.spawn(Some(to), async move {
             stage.sleep(after_ms).await;
-            if !stage.travel(None).await {
+            if !stage.transmit(None).await {
                 return;
             }
-            if asker.strong_count() == 0 {
-                if !request.may_linger() {
+            if caller.strong_count() == 0 {
+                if !request.may_arrive_late() {
                     return;
                 }
                 stage.count("requests that came when their senders had gone on");
             }
-            let answer = Handler { stage: &stage, id }.serve(request, &asker).await;
-            if stage.travel(None).await
-                && let Some(asker) = asker.upgrade()
+            let answer = Handler { stage: &stage, id }.serve(request, &caller).await;
+            if stage.transmit(None).await
+                && let Some(caller) = caller.upgrade()
             {
-                asker.borrow_mut().get_or_insert(answer);
+                caller.borrow_mut().get_or_insert(answer);
             }
         });
     }

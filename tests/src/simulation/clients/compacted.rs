@@ -1,6 +1,6 @@
-//! A client of compacted topics, whose names begin with `c`: it writes keys, values and tombstones, and knows each record.
+//! A client of compacted topics, whose names start with `c`. It writes values and tombstones, and tracks every record.
 //!
-//! What it has once seen below the high watermark counts; the invariants are in `invariants/compacted`.
+//! A record counts as committed once it was read below the high watermark. The checks are in `invariants/compacted`.
 
 use std::sync::Arc;
 
@@ -13,19 +13,18 @@ use storage::record_batch::{BatchBuilder, Records, validate_produced};
 use super::super::report::{Broken, broken};
 use super::super::world::World;
 
-/// Different keys: few, so that most records are superseded soon.
+/// Few distinct keys, so that most records are soon superseded.
 const KEYS: u64 = 9;
 const MAX_DECOMPRESSED: usize = 1 << 20;
-/// Tombstones stay this long.
 pub(crate) const DELETE_RETENTION_MS: i64 = 400;
-const RESERVE: &str = "6 the cleaner leaves the reserve of the disk alone";
-/// A batch more than the step was to write, and what the journal takes.
-const MAX_BESIDE: u64 = 2_500;
-/// Steps in which a round must come to its end.
+const RESPECTS_RESERVE: &str = "6 the cleaner leaves the reserve of the disk alone";
+/// How far a cleaner step may run into the disk reserve: one batch over its budget, plus journal writes.
+const RESERVE_SLACK_BYTES: u64 = 2_500;
+/// Compaction must finish within this many steps.
 const MAX_STEPS: usize = 5_000;
 
 const SETTINGS: CleanerSettings = CleanerSettings {
-    // Sometimes too small for all keys: several rounds then.
+    // Sometimes too small for all keys, which forces several rounds.
     map_bytes: 24 * 8,
     load_factor: 0.9,
     io_bytes: 300,
@@ -33,7 +32,6 @@ const SETTINGS: CleanerSettings = CleanerSettings {
     secret: (1, 2),
 };
 
-/// Whether a topic is one of these.
 pub(crate) fn is_compacted(topic: &str) -> bool {
     topic.starts_with('c')
 }
@@ -49,7 +47,7 @@ impl World {
         open.cloned().collect()
     }
 
-    /// One batch to some compacted partition.
+    /// Produces one batch to a random compacted partition.
     pub(crate) fn produce_keyed(&mut self) -> Result<(), Broken> {
         let partitions = self.compacted_partitions();
         let Some(index) = self.random.index(partitions.len()) else {
@@ -96,7 +94,7 @@ impl World {
             .filter_map(Result::ok)
             .collect();
         let model = self.compacted.entry(id).or_default();
-        model.wrote(base, &records, producer.map(|(id, _)| id), is_certain);
+        model.record_write(base, &records, producer.map(|(id, _)| id), is_certain);
         match is_certain {
             true => self.report.outcome("keyed batches appended"),
             false => self.report.outcome("keyed batches refused, or unheard"),
@@ -104,7 +102,8 @@ impl World {
         Ok(())
     }
 
-    /// The producer to write as, and its next sequence. One of whose batches the fate is not known is not used any more.
+    /// Picks an idempotent producer and its next sequence number. A producer is retired if one of its batches has an
+    /// unknown outcome.
     fn keyed_producer(&mut self, partition: GroupId) -> Option<(i64, i32)> {
         if self.random.percent(40) {
             return None;
@@ -114,7 +113,7 @@ impl World {
         Some(model.producer(which, &mut self.next_token))
     }
 
-    /// Begins a round of the cleaner, or goes on with one.
+    /// Starts a compaction round, or advances the current round.
     pub(crate) fn compact(&mut self) -> Result<(), Broken> {
         let Some(running) = &mut self.running else {
             return Ok(());
@@ -131,19 +130,19 @@ impl World {
                 running.cleaning = round;
             }
             if self.reserve_bytes > 0 {
-                self.report.checked(RESERVE);
-                // Where somebody else has used it up, it stays as it is.
-                if after + MAX_BESIDE < before.min(self.reserve_bytes) {
+                self.report.checked(RESPECTS_RESERVE);
+                // If other writes have already used the reserve, the cleaner must not use more of it.
+                if after + RESERVE_SLACK_BYTES < before.min(self.reserve_bytes) {
                     let reserve = self.reserve_bytes;
                     return broken(
-                        RESERVE,
+                        RESPECTS_RESERVE,
                         format!("{before} bytes were free, {after} are, with a reserve of {reserve}"),
                     );
                 }
             }
             if is_over {
                 self.report.outcome("rounds of the cleaner ended");
-                // Unless its topic is gone meanwhile.
+                // The topic may have been deleted in the meantime.
                 let open = node
                     .topics()
                     .partition_by_id(partition.id.topic_id, partition.id.partition);
@@ -153,18 +152,18 @@ impl World {
             }
             return Ok(());
         }
-        // What may go has to be known, and its time noted.
+        // Update the model first: it must know which records the round may remove, and when.
         for partition in self.compacted_partitions() {
-            self.see_new(&partition)?;
+            self.observe_new_records(&partition)?;
         }
         let now_ms = self.clock.wall_ms();
         let round = node.cleaner().begin(&SETTINGS);
         if let Some(round) = &round {
             self.report.outcome("rounds of the cleaner begun");
             let id = round.partition().id;
-            self.say(format!("cleans {}", round.partition()));
+            self.trace(format!("cleans {}", round.partition()));
             if let Some(model) = self.compacted.get_mut(&id) {
-                model.meet_tombstones(now_ms + DELETE_RETENTION_MS);
+                model.set_delete_horizons(now_ms + DELETE_RETENTION_MS);
             }
         }
         if let Some(running) = &mut self.running {

@@ -1,4 +1,4 @@
-//! Somebody who deletes records: what was answered as deleted stays deleted.
+//! A DeleteRecords client. Records must stay deleted after the deletion is acknowledged.
 
 use node::DeleteRecordsError;
 
@@ -6,7 +6,7 @@ use super::super::report::Broken;
 use super::super::world::World;
 
 impl World {
-    /// Deletes the records of one partition below one of its batches, or all that are committed.
+    /// Deletes a random partition's records up to a batch boundary or the high watermark.
     pub(crate) fn delete_records(&mut self) -> Result<(), Broken> {
         let partitions = self.user_partitions();
         let Some(partition) = self.random.pick(&partitions).cloned() else {
@@ -18,19 +18,19 @@ impl World {
             false => self.random.pick(&bases).copied().unwrap_or(0),
         };
         let Some(node) = self.node() else { return Ok(()) };
-        self.say(format!("records of {partition} below {offset} are deleted"));
+        self.trace(format!("records of {partition} below {offset} are deleted"));
         let model = self.model(&partition);
-        model.asked_start = model.asked_start.max(offset);
+        model.requested_start = model.requested_start.max(offset);
         let answer = node.delete_records(&[(partition.clone(), offset)]).pop();
         match answer {
             Some(Ok(start)) => {
                 let model = self.model(&partition);
-                model.answered_start = model.answered_start.max(start);
+                model.acked_start = model.acked_start.max(start);
                 self.report.outcome("records deleted");
             }
             Some(Err(DeleteRecordsError::NotSynced)) => self.report.outcome("deletions that wait for a flush"),
             Some(Err(_)) | None => self.report.outcome("deletions refused"),
         }
-        self.check_start(&partition, None)
+        self.check_log_start(&partition, None)
     }
 }

@@ -1,4 +1,4 @@
-//! Consumers that commit offsets, each commit a larger number than the one before, and ask for what is committed.
+//! Consumers that commit increasing offsets and fetch the committed offsets.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use weir_coordinator::group::Response;
 use super::super::report::{Broken, broken};
 use super::super::world::World;
 
-const NEVER_BACK: &str = "5 a group's committed offset never goes back";
-/// The offsets are those of a topic that is never deleted.
+const OFFSETS_MONOTONIC: &str = "5 a group's committed offset never goes back";
+/// Offsets are committed for this topic, which is never deleted.
 pub(super) const TOPIC: &str = "t0";
 const GROUPS: u64 = 4;
 const PARTITIONS: u64 = 2;
@@ -22,7 +22,6 @@ const COMMIT_VERSION: i16 = 8;
 
 type Key = (u64, i32);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct GroupClients {
     offsets: BTreeMap<Key, Offsets>,
@@ -30,23 +29,22 @@ pub(crate) struct GroupClients {
     fetches: Vec<(Key, i64, Answer)>,
 }
 
-/// One group's offset of one partition.
+/// Bounds on one group's committed offset for one partition.
 #[derive(Debug, Default, Clone, Copy)]
 struct Offsets {
-    /// The last that was sent.
+    /// The last offset sent in a commit.
     sent: i64,
-    /// The highest that was acknowledged, or shown.
-    least: i64,
+    /// The highest offset acknowledged or fetched so far.
+    lower_bound: i64,
 }
 
 impl GroupClients {
-    pub(crate) fn hang_up(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.commits.clear();
         self.fetches.clear();
     }
 
-    /// Whether nothing waits any more.
-    pub(crate) fn are_settled(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.commits.is_empty() && self.fetches.is_empty()
     }
 }
@@ -56,7 +54,7 @@ impl World {
     pub(crate) fn commit_offset(&mut self) -> Result<(), Broken> {
         let key = (self.random.below(GROUPS), self.random.below(PARTITIONS) as i32);
         let Some(running) = &self.running else { return Ok(()) };
-        // The broker refuses commits for topics that it does not have, and drops what there is of them.
+        // The broker rejects commits for unknown topics, and drops their existing offsets.
         if running.node.image().topic(TOPIC).is_none() {
             return Ok(());
         }
@@ -83,20 +81,20 @@ impl World {
         });
         match called {
             Ok(answer) => self.groups.commits.push((key, offset, answer)),
-            Err(error) => self.say(format!("{group} cannot commit: {error:?}")),
+            Err(error) => self.trace(format!("{group} cannot commit: {error:?}")),
         }
-        self.say(format!("{group} commits {offset} of partition {}", key.1));
+        self.trace(format!("{group} commits {offset} of partition {}", key.1));
         Ok(())
     }
 
-    /// Asks what is committed.
+    /// Fetches a random group's committed offset.
     pub(crate) fn fetch_offset(&mut self) -> Result<(), Broken> {
         let key = (self.random.below(GROUPS), self.random.below(PARTITIONS) as i32);
         let require_stable = self.random.percent(30);
         self.fetch_offset_of(key, require_stable)
     }
 
-    /// Asks for every offset that was ever committed.
+    /// Fetches the offset of every group and partition that ever had a commit.
     pub(crate) fn fetch_all_offsets(&mut self) -> Result<(), Broken> {
         let keys: Vec<Key> = self.groups.offsets.keys().copied().collect();
         keys.into_iter().try_for_each(|key| self.fetch_offset_of(key, false))
@@ -116,62 +114,62 @@ impl World {
             .with_topics(Some(vec![topics]));
         let called = coordinator.call(|shard, token, now| shard.offset_fetch(token, &request, require_stable, now));
         if let Ok(answer) = called {
-            let least = self.groups.offsets.get(&key).map_or(0, |offsets| offsets.least);
-            self.groups.fetches.push((key, least, answer));
+            let lower_bound = self.groups.offsets.get(&key).map_or(0, |offsets| offsets.lower_bound);
+            self.groups.fetches.push((key, lower_bound, answer));
         }
         Ok(())
     }
 
-    pub(crate) fn hear_groups(&mut self) -> Result<(), Broken> {
+    pub(crate) fn poll_offset_requests(&mut self) -> Result<(), Broken> {
         for (key, offset, mut answer) in std::mem::take(&mut self.groups.commits) {
             match answer.try_recv() {
                 Ok(Response::OffsetCommit(response)) => {
                     let error = response.topics[0].partitions[0].error_code;
-                    self.say(format!("group-{} is answered {error} to {offset}", key.0));
+                    self.trace(format!("group-{} is answered {error} to {offset}", key.0));
                     if error == 0 {
                         self.report.outcome("offset commits acknowledged");
                         let offsets = self.groups.offsets.entry(key).or_default();
-                        offsets.least = offsets.least.max(offset);
+                        offsets.lower_bound = offsets.lower_bound.max(offset);
                     } else {
                         self.report.outcome("offset commits refused");
                     }
                 }
-                Ok(other) => return broken(NEVER_BACK, format!("a commit is answered with {other:?}")),
+                Ok(other) => return broken(OFFSETS_MONOTONIC, format!("a commit is answered with {other:?}")),
                 Err(TryRecvError::Empty) => self.groups.commits.push((key, offset, answer)),
                 Err(TryRecvError::Closed) => self.report.outcome("offset commits left open"),
             }
         }
-        for (key, least, mut answer) in std::mem::take(&mut self.groups.fetches) {
+        for (key, lower_bound, mut answer) in std::mem::take(&mut self.groups.fetches) {
             match answer.try_recv() {
                 Ok(Response::OffsetFetch(response)) if response.error_code == 0 => {
-                    let shown = response.topics[0].partitions[0].committed_offset;
-                    self.offset_shown(key, least, shown)?;
+                    let fetched = response.topics[0].partitions[0].committed_offset;
+                    self.check_fetched_offset(key, lower_bound, fetched)?;
                 }
                 Ok(Response::OffsetFetch(_)) | Err(TryRecvError::Closed) => {}
-                Ok(other) => return broken(NEVER_BACK, format!("a fetch is answered with {other:?}")),
-                Err(TryRecvError::Empty) => self.groups.fetches.push((key, least, answer)),
+                Ok(other) => return broken(OFFSETS_MONOTONIC, format!("a fetch is answered with {other:?}")),
+                Err(TryRecvError::Empty) => self.groups.fetches.push((key, lower_bound, answer)),
             }
         }
         Ok(())
     }
 
-    fn offset_shown(&mut self, key: Key, least: i64, shown: i64) -> Result<(), Broken> {
-        self.report.checked(NEVER_BACK);
+    fn check_fetched_offset(&mut self, key: Key, lower_bound: i64, fetched: i64) -> Result<(), Broken> {
+        self.report.checked(OFFSETS_MONOTONIC);
         let offsets = self.groups.offsets.entry(key).or_default();
         let (group, partition) = key;
-        if shown.max(0) < least {
+        if fetched.max(0) < lower_bound {
             return broken(
-                NEVER_BACK,
-                format!("group-{group} partition {partition}: {shown} after {least}"),
+                OFFSETS_MONOTONIC,
+                format!("group-{group} partition {partition}: {fetched} after {lower_bound}"),
             );
         }
-        if shown > offsets.sent {
+        if fetched > offsets.sent {
             return broken(
-                NEVER_BACK,
-                format!("group-{group} partition {partition}: {shown} was never committed"),
+                OFFSETS_MONOTONIC,
+                format!("group-{group} partition {partition}: {fetched} was never committed"),
             );
         }
-        offsets.least = offsets.least.max(shown);
+        offsets.lower_bound = offsets.lower_bound.max(fetched);
         Ok(())
     }
 }

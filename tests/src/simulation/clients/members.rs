@@ -1,8 +1,9 @@
-//! Members of groups, static ones among them, that join, take part, leave, and come back after the broker was away.
+//! Classic group members, dynamic and static, that join, heartbeat, commit, leave, and reconnect after a broker
+//! restart.
 //!
-//! What must hold: a generation whose SyncGroup was answered is there after any restart, with its members and what they
-//! were assigned, until a client changes the group; generations never go back; offsets of a group with members stay, those
-//! of a group that nobody is in go once they have expired.
+//! Invariants: after a successful SyncGroup, the generation survives any restart with its members and assignments,
+//! until a client changes the group. Generations never decrease. Offsets of a group with members are kept, and those of
+//! an empty group expire.
 
 mod heard;
 
@@ -28,45 +29,44 @@ use super::super::report::{Broken, broken};
 use super::super::world::World;
 use super::groups::{TOPIC, group_id, topic};
 
-const KEPT: &str = "a generation whose SyncGroup was answered is there after a restart";
-const FORWARD: &str = "a group's generation never goes back";
+const DURABLE: &str = "a generation whose SyncGroup was answered is there after a restart";
+const MONOTONIC: &str = "a group's generation never goes back";
 const IN_USE: &str = "offsets of a group with members do not expire";
 const EXPIRY: &str = "offsets expire when they are due, and not before";
 
-/// Of one group the sessions never end within a run, of the other they do.
+/// Sessions of the first group never expire within a run; those of the second do.
 const SESSIONS_MS: [i32; 2] = [1_800_000, 6_000];
 const REBALANCES_MS: [i32; 2] = [1_800_000, 3_000];
 const GROUPS: usize = SESSIONS_MS.len();
-/// The last one is static.
+/// Members per group. The last member is static.
 const MEMBERS: usize = 3;
-/// Nobody is ever a member of it.
+/// A group that commits offsets but never has members.
 const UNUSED_GROUP: &str = "expiring";
-/// What commits ask for.
+/// The retention time sent in offset commits.
 pub(crate) const RETENTION_MS: i64 = 5_000;
-/// The newest version with a retention.
+/// The last OffsetCommit version with a retention time field.
 const COMMIT_VERSION: i16 = 4;
 const JOIN_VERSION: i16 = 5;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     groups: [GroupState; GROUPS],
-    unused: Expiring,
+    unused: ExpiringOffset,
     unused_commits: Vec<(i64, i64, Answer)>,
 }
 
-/// What is known of one group.
+/// The expected state of one group.
 #[derive(Debug, Default)]
 struct GroupState {
     members: [Member; MEMBERS],
-    /// The highest generation whose SyncGroup was answered.
+    /// The highest generation with a successful SyncGroup.
     generation: i32,
-    /// Its assignments by member id, as long as no client has asked for a change.
-    settled: BTreeMap<String, Bytes>,
-    /// Who leads, and what it learned of the members of its generation.
+    /// Assignments by member id. Cleared when a client joins or leaves.
+    stable_assignments: BTreeMap<String, Bytes>,
+    /// The generation and member ids from the leader's JoinGroup response, with the leader first.
     leader: Option<(i32, Vec<String>)>,
-    /// The highest offset committed by a member since `settled` has been the same.
-    in_use: i64,
+    /// The highest offset committed by a member since the group became stable.
+    min_offset: i64,
     next_offset: i64,
     commits: Vec<(i64, Answer)>,
     fetches: Vec<(i64, Answer)>,
@@ -76,40 +76,40 @@ struct GroupState {
 struct Member {
     id: String,
     generation: i32,
-    step: Step,
+    phase: MemberPhase,
 }
 
 #[derive(Debug, Default)]
-enum Step {
+enum MemberPhase {
     #[default]
-    Out,
+    Unjoined,
     Joining(Answer),
     Joined,
     Syncing(Answer),
-    In,
+    Stable,
     Leaving(Answer),
 }
 
-/// An offset that nobody uses.
+/// The committed offset of the group without members.
 #[derive(Debug, Default)]
-struct Expiring {
+struct ExpiringOffset {
     sent: i64,
-    /// Acknowledged, and until when it is kept at least.
+    /// The last acknowledged offset, and the earliest time at which it may expire.
     kept: Option<(i64, i64)>,
 }
 
 impl Members {
-    /// The broker is gone; who waited for an answer does not know.
-    pub(crate) fn hang_up(&mut self) {
+    /// Drops the pending requests when the broker stops. Their outcomes are unknown.
+    pub(crate) fn disconnect(&mut self) {
         self.unused_commits.clear();
         for group in &mut self.groups {
             group.commits.clear();
             group.fetches.clear();
             for member in &mut group.members {
-                member.step = match std::mem::take(&mut member.step) {
-                    Step::In => Step::In,
-                    Step::Joined | Step::Syncing(_) => Step::Joined,
-                    Step::Out | Step::Joining(_) | Step::Leaving(_) => Step::Out,
+                member.phase = match std::mem::take(&mut member.phase) {
+                    MemberPhase::Stable => MemberPhase::Stable,
+                    MemberPhase::Joined | MemberPhase::Syncing(_) => MemberPhase::Joined,
+                    MemberPhase::Unjoined | MemberPhase::Joining(_) | MemberPhase::Leaving(_) => MemberPhase::Unjoined,
                 };
             }
         }
@@ -117,14 +117,15 @@ impl Members {
 }
 
 impl GroupState {
-    /// A client has asked for a change: from now on the group may be another.
-    fn changes(&mut self) {
-        self.settled.clear();
-        self.in_use = 0;
+    /// Called when a client joins or leaves, after which the group may rebalance.
+    fn mark_unstable(&mut self) {
+        self.stable_assignments.clear();
+        self.min_offset = 0;
     }
 
-    /// Whoever was asked to leave was perhaps the last: a group without members and offsets is deleted, and begins anew.
-    fn may_be_gone(&mut self) {
+    /// The leaving member may have been the last. A group without members and offsets is deleted, and its generation
+    /// restarts.
+    fn allow_generation_reset(&mut self) {
         if self.members.iter().filter(|member| !member.id.is_empty()).count() <= 1 {
             self.generation = 0;
         }
@@ -144,7 +145,7 @@ fn text(text: &str) -> StrBytes {
 }
 
 impl World {
-    /// The next thing that some member does.
+    /// Lets random members of one group send their next requests.
     pub(crate) fn act_as_member(&mut self) -> Result<(), Broken> {
         if self.node().is_none_or(|node| node.image().topic(TOPIC).is_none()) {
             return Ok(());
@@ -156,7 +157,7 @@ impl World {
         for index in (0..MEMBERS).chain(0..MEMBERS) {
             if self.random.percent(80) && !self.is_stopped() {
                 self.act_as(which, index);
-                self.hear()?;
+                self.poll_responses()?;
             }
         }
         if let Some(running) = &self.running {
@@ -166,12 +167,12 @@ impl World {
     }
 
     fn act_as(&mut self, which: usize, index: usize) {
-        match &self.members.groups[which].members[index].step {
-            Step::Out => self.join(which, index),
-            Step::Joined => self.sync(which, index),
-            Step::In => match self.random.below(60) {
+        match &self.members.groups[which].members[index].phase {
+            MemberPhase::Unjoined => self.join(which, index),
+            MemberPhase::Joined => self.sync(which, index),
+            MemberPhase::Stable => match self.random.below(60) {
                 0 => self.leave(which, index),
-                // It was started anew, or wants a rebalance.
+                // The member has restarted, or triggers a rebalance.
                 1 => {
                     if index == MEMBERS - 1 {
                         self.members.groups[which].members[index].id.clear();
@@ -180,9 +181,9 @@ impl World {
                 }
                 2..=20 => self.commit_as_member(which, index),
                 21..=35 => self.fetch_as_member(which),
-                _ => self.beat(which, index),
+                _ => self.heartbeat(which, index),
             },
-            Step::Joining(_) | Step::Syncing(_) | Step::Leaving(_) => {}
+            MemberPhase::Joining(_) | MemberPhase::Syncing(_) | MemberPhase::Leaving(_) => {}
         }
     }
 
@@ -222,14 +223,14 @@ impl World {
             shard.join_group(token, client, &request, now);
         });
         if let Some(answer) = answer {
-            self.say(format!(
+            self.trace(format!(
                 "member {index} of {} joins as {:?}",
                 name(which),
                 request.member_id
             ));
             let group = &mut self.members.groups[which];
-            group.changes();
-            group.members[index].step = Step::Joining(answer);
+            group.mark_unstable();
+            group.members[index].phase = MemberPhase::Joining(answer);
         }
     }
 
@@ -255,7 +256,7 @@ impl World {
             .with_assignments(assignments);
         let answer = self.call_group(&name(which), |shard, token, now| shard.sync_group(token, &request, now));
         if let Some(answer) = answer {
-            self.members.groups[which].members[index].step = Step::Syncing(answer);
+            self.members.groups[which].members[index].phase = MemberPhase::Syncing(answer);
         }
     }
 
@@ -270,15 +271,15 @@ impl World {
             shard.leave_group(token, 5, &request, now)
         });
         if let Some(answer) = answer {
-            self.say(format!("member {index} of {} leaves", name(which)));
+            self.trace(format!("member {index} of {} leaves", name(which)));
             let group = &mut self.members.groups[which];
-            group.changes();
-            group.members[index].step = Step::Leaving(answer);
+            group.mark_unstable();
+            group.members[index].phase = MemberPhase::Leaving(answer);
         }
     }
 
-    /// A heartbeat; its answer comes at once.
-    fn beat(&mut self, which: usize, index: usize) {
+    /// Sends a heartbeat, whose response is immediate.
+    fn heartbeat(&mut self, which: usize, index: usize) {
         let member = &self.members.groups[which].members[index];
         let Some(error) = self.heartbeat_result(which, index, &member.id.clone(), member.generation) else {
             return;
@@ -286,10 +287,10 @@ impl World {
         let member = &mut self.members.groups[which].members[index];
         match ResponseError::try_from_code(error) {
             None | Some(ResponseError::CoordinatorLoadInProgress | ResponseError::NotCoordinator) => {}
-            Some(ResponseError::RebalanceInProgress) => member.step = Step::Out,
+            Some(ResponseError::RebalanceInProgress) => member.phase = MemberPhase::Unjoined,
             Some(_) => {
                 member.id.clear();
-                member.step = Step::Out;
+                member.phase = MemberPhase::Unjoined;
             }
         }
     }
@@ -324,14 +325,14 @@ impl World {
     }
 
     fn fetch_as_member(&mut self, which: usize) {
-        let least = self.members.groups[which].in_use;
+        let lower_bound = self.members.groups[which].min_offset;
         let request = fetch(&name(which));
         let answer = self.call_group(&name(which), |shard, token, now| {
             shard.offset_fetch(token, &request, false, now);
         });
         self.members.groups[which]
             .fetches
-            .extend(answer.map(|answer| (least, answer)));
+            .extend(answer.map(|answer| (lower_bound, answer)));
     }
 
     fn use_expiring_group(&mut self) -> Result<(), Broken> {
@@ -351,7 +352,7 @@ impl World {
         Ok(())
     }
 
-    /// Looks at the offset that nobody uses. With `is_due` it has to be gone.
+    /// Checks the offset of the group without members. If `is_due`, it must have expired.
     pub(crate) fn check_expiring(&mut self, is_due: bool) -> Result<(), Broken> {
         let request = fetch(UNUSED_GROUP);
         let Some(mut answer) = self.call_group(UNUSED_GROUP, |shard, token, now| {
@@ -365,20 +366,20 @@ impl World {
         if response.error_code != 0 {
             return Ok(());
         }
-        let shown = response.topics[0].partitions[0].committed_offset;
+        let fetched = response.topics[0].partitions[0].committed_offset;
         self.report.checked(EXPIRY);
-        if is_due && shown >= 0 {
-            return broken(EXPIRY, format!("{shown} is shown long after it was due"));
+        if is_due && fetched >= 0 {
+            return broken(EXPIRY, format!("{fetched} is shown long after it was due"));
         }
-        let now = self.clock.latest_wall_ms();
+        let now = self.clock.true_wall_ms();
         if let Some((offset, until)) = self.members.unused.kept {
-            if shown < 0 && now < until || shown >= 0 && shown < offset {
+            if fetched < 0 && now < until || fetched >= 0 && fetched < offset {
                 return broken(
                     EXPIRY,
-                    format!("{shown} instead of {offset}, kept until {until}, now {now}"),
+                    format!("{fetched} instead of {offset}, kept until {until}, now {now}"),
                 );
             }
-            if shown < 0 {
+            if fetched < 0 {
                 self.report.outcome("offsets expired");
                 self.members.unused.kept = None;
             }

@@ -1,7 +1,7 @@
-//! A client that changes the cluster's metadata, and knows what it must be after each change.
+//! An admin client that changes the metadata and computes the expected state after each change.
 //!
-//! Invariant that it checks: the image at every offset is the one that the client computed for that offset; an operation
-//! that was answered is in it; a topic that was answered as created takes batches.
+//! Invariants: the image at each offset matches the expected state; it includes every acknowledged operation; a topic
+//! accepts writes as soon as its creation is acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ use super::compacted::is_compacted;
 const WRITABLE: &str = "a topic answered as created takes batches at once";
 const MAX_PARTITIONS: i32 = 4;
 
-/// What there is, as far as a client can tell.
+/// The client-visible part of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Summary {
     topics: BTreeMap<String, (Uuid, usize, Overrides)>,
@@ -55,44 +55,43 @@ impl Summary {
     }
 }
 
-/// An operation that waits for its answer.
+/// An operation that is not yet acknowledged.
 #[derive(Debug)]
-struct Waiting {
+struct PendingChange {
     offset: i64,
     created: Vec<(String, usize)>,
-    /// Once it is applied: for each partition that it made, when it takes batches.
+    /// Set after the operation is applied: each created partition, with a signal that it has become writable.
     writable: Option<Vec<(Arc<Partition>, oneshot::Receiver<()>)>>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataClient {
-    /// What the metadata must be at each end offset; several where an operation may have failed or not.
+    /// The expected metadata at each end offset. An offset has several candidates if an operation's outcome is unknown.
     candidates: Vec<(i64, Summary)>,
     tip: Summary,
-    /// The end offset of the last operation that was answered.
-    answered: i64,
-    waiting: Vec<Waiting>,
+    /// The end offset of the last acknowledged operation.
+    acked_end: i64,
+    waiting: Vec<PendingChange>,
 }
 
 impl MetadataClient {
-    pub(crate) fn hang_up(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.waiting.clear();
     }
 
-    /// Names of the clients' topics that there are, as far as is known.
+    /// The names of the known non-internal topics.
     pub(super) fn topic_names(&self) -> impl Iterator<Item = &String> {
         self.tip.topics.keys().filter(|name| !name.starts_with("__"))
     }
 
-    /// The node has come up with this image: what was not answered by now is in it, or never will be.
+    /// Resets the expected state after a restart. Unacknowledged operations are either in `image` or lost for good.
     pub(crate) fn start_from(&mut self, image: &Image) {
         self.tip = Summary::of(image);
         self.candidates = vec![(image.offset() + 1, self.tip.clone())];
     }
 }
 
-/// One kind of request.
+/// A metadata request.
 pub(super) enum Change {
     Create {
         name: String,
@@ -109,23 +108,23 @@ pub(super) enum Change {
 }
 
 impl World {
-    /// Whether it has not come to them yet: the first lives may be short.
+    /// Whether the initial topics are still missing, because the node stopped before it created them.
     pub(crate) fn lacks_first_topics(&self) -> bool {
         self.metadata.waiting.is_empty() && !self.metadata.tip.topics.contains_key("t0")
     }
 
-    /// What every run begins with.
+    /// Registers the broker and creates the initial topics.
     pub(crate) fn create_first_topics(&mut self) -> Result<(), Broken> {
-        self.change(Change::Register)?;
-        self.change(Change::CreateOffsets)?;
+        self.propose_change(Change::Register)?;
+        self.propose_change(Change::CreateOffsets)?;
         let none = Overrides::new();
-        self.change(Change::Create {
+        self.propose_change(Change::Create {
             name: "t0".into(),
             partitions: 2,
             configs: none,
             also: Some("w0".into()),
         })?;
-        self.change(Change::Create {
+        self.propose_change(Change::Create {
             name: "c0".into(),
             partitions: 2,
             configs: Overrides::from([("segment.bytes".into(), "800".into())]),
@@ -133,7 +132,7 @@ impl World {
         })
     }
 
-    /// One request of the metadata client.
+    /// Sends a random metadata request.
     pub(crate) fn change_metadata(&mut self) -> Result<(), Broken> {
         let names = ["t0", "t1", "t2", "t3", "w0", "w1", "c0", "c1"];
         let name = names[self.random.below(names.len() as u64) as usize].to_string();
@@ -161,7 +160,7 @@ impl World {
                 Change::Alter(name, property, value)
             }
         };
-        self.change(change)
+        self.propose_change(change)
     }
 
     fn random_config(&mut self, topic: &str) -> (String, Option<String>) {
@@ -190,8 +189,8 @@ impl World {
         (property.to_string(), value.map(ToString::to_string))
     }
 
-    /// Asks for one change.
-    pub(super) fn change(&mut self, change: Change) -> Result<(), Broken> {
+    /// Proposes a change and records the expected result.
+    pub(super) fn propose_change(&mut self, change: Change) -> Result<(), Broken> {
         let Some(node) = self.node() else { return Ok(()) };
         let mut next_id = self.next_id;
         let seed = self.seed;
@@ -227,23 +226,23 @@ impl World {
         let candidate = (end, after.clone());
         match result {
             Ok(proposal) if !self.is_stopped() => {
-                self.say(format!("metadata operation up to {end}: {created:?}"));
-                let told = proposal.end.map(|end| end.offset);
-                if told != Some(end) {
-                    return broken(METADATA, format!("it ends at {told:?}, not at {end}"));
+                self.trace(format!("metadata operation up to {end}: {created:?}"));
+                let actual = proposal.end.map(|end| end.offset);
+                if actual != Some(end) {
+                    return broken(METADATA, format!("it ends at {actual:?}, not at {end}"));
                 }
                 self.metadata.candidates.push(candidate);
                 self.metadata.tip = after;
-                self.metadata.waiting.push(Waiting {
+                self.metadata.waiting.push(PendingChange {
                     offset: end,
                     created,
                     writable: None,
                 });
             }
-            // Perhaps it is there all the same, perhaps not.
+            // The node stopped during the proposal, so the outcome is unknown.
             Ok(_) => self.metadata.candidates.push(candidate),
             Err(error) => {
-                self.say(format!("a metadata operation is refused: {error}"));
+                self.trace(format!("a metadata operation is refused: {error}"));
                 self.report.outcome("metadata operations refused");
                 if matches!(
                     error,
@@ -257,7 +256,7 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn hear_metadata(&mut self) -> Result<(), Broken> {
+    pub(crate) fn poll_metadata(&mut self) -> Result<(), Broken> {
         let Some(node) = self.node() else { return Ok(()) };
         let applied = *node.applied().borrow();
         for mut waiting in std::mem::take(&mut self.metadata.waiting) {
@@ -266,7 +265,7 @@ impl World {
                 continue;
             }
             if waiting.writable.is_none() {
-                self.metadata.answered = self.metadata.answered.max(waiting.offset);
+                self.metadata.acked_end = self.metadata.acked_end.max(waiting.offset);
                 self.check_image()?;
                 let partitions = waiting
                     .created
@@ -276,10 +275,10 @@ impl World {
                 for (name, index) in partitions {
                     match node.topics().partition(&name, index) {
                         Some(partition) => {
-                            let told = partition.writable();
-                            writable.push((partition, told));
+                            let receiver = partition.writable();
+                            writable.push((partition, receiver));
                         }
-                        // Deleted by the next operation, or the disk refused.
+                        // A later operation deleted the partition, or a disk error prevented its creation.
                         None => self.report.outcome("created partitions not found"),
                     }
                 }
@@ -287,18 +286,18 @@ impl World {
                 self.drop_deleted_topics();
             }
             let mut open = Vec::new();
-            for (partition, mut told) in waiting.writable.take().unwrap_or_default() {
-                match told.try_recv() {
+            for (partition, mut receiver) in waiting.writable.take().unwrap_or_default() {
+                match receiver.try_recv() {
                     Ok(()) => {
                         self.report.checked(WRITABLE);
                         let is_open = node
                             .topics()
                             .partition_by_id(partition.id.topic_id, partition.id.partition);
-                        if is_open.is_some() && !partition.is_writable() && !self.is_troubled() {
+                        if is_open.is_some() && !partition.is_writable() && !self.had_disk_fault() {
                             return broken(WRITABLE, format!("{partition} does not"));
                         }
                     }
-                    Err(TryRecvError::Empty) => open.push((partition, told)),
+                    Err(TryRecvError::Empty) => open.push((partition, receiver)),
                     Err(TryRecvError::Closed) => {}
                 }
             }
@@ -312,26 +311,25 @@ impl World {
         Ok(())
     }
 
-    /// A small request.
+    /// Allocates a block of producer ids, as a minimal metadata write.
     pub(crate) fn ask_for_producer_ids(&mut self) -> Result<(), Broken> {
-        self.change(Change::ProducerIds)
+        self.propose_change(Change::ProducerIds)
     }
 
-    /// Whether nothing waits any more.
-    pub(crate) fn is_metadata_settled(&self) -> bool {
+    pub(crate) fn is_metadata_idle(&self) -> bool {
         self.metadata.waiting.is_empty()
     }
 
-    /// The image is one that the client knows, and has all that was answered.
+    /// Checks that the image matches an expected state and includes every acknowledged operation.
     pub(crate) fn check_image(&mut self) -> Result<(), Broken> {
         let Some(node) = self.node() else { return Ok(()) };
         let image = node.image().clone();
         let (end, found) = (image.offset() + 1, Summary::of(&image));
         self.report.checked(METADATA);
-        if end < self.metadata.answered {
+        if end < self.metadata.acked_end {
             return broken(
                 METADATA,
-                format!("answered up to {}, the image ends at {end}", self.metadata.answered),
+                format!("answered up to {}, the image ends at {end}", self.metadata.acked_end),
             );
         }
         if end == 0 {
@@ -407,7 +405,7 @@ fn decide_change(
             let name = "__consumer_offsets";
             let records = auto_create_topics(context, [name], uuid).records;
             if let Some(node::metadata::record::Record::Topic(topic)) = records.first() {
-                // Its properties are the controller's choice.
+                // The controller chooses this topic's configuration.
                 let image = context.image.after(&records, context.image.offset() + 1, 0).ok();
                 let overrides = image.map(|image| image.overrides(ResourceType::Topic, name).clone());
                 after

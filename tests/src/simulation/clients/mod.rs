@@ -1,4 +1,4 @@
-//! Clients: each remembers what it sent and what it was told.
+//! Simulated clients. Each records its requests and their responses.
 
 pub(crate) mod compacted;
 pub(crate) mod consumer;

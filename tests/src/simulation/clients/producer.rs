@@ -1,6 +1,7 @@
-//! Producers, plain and idempotent, with several batches on their way and retries.
+//! Plain and idempotent producers, with several batches in flight and retries.
 //!
-//! A plain producer gives each attempt a batch of its own; an idempotent one sends the same bytes again until it knows.
+//! A plain producer builds a new batch for each attempt. An idempotent producer retries the same batch until it is
+//! acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,44 +16,44 @@ use storage::record_batch::{BatchBuilder, ProducedBatch, validate_produced};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use super::super::invariants::{CONFIRMED, EXACTLY_ONCE};
-use super::super::model::{Sent, Written};
+use super::super::invariants::{ACKED_SURVIVES, EXACTLY_ONCE};
+use super::super::model::{SentBatch, Written};
 use super::super::report::{Broken, broken};
 use super::super::world::World;
 
-const IN_WATERMARK: &str = "2 an acknowledged batch is below the high watermark";
+const BELOW_WATERMARK: &str = "2 an acknowledged batch is below the high watermark";
 /// `max.in.flight.requests.per.connection` of an idempotent producer, and the batches that a broker remembers.
 const MAX_IN_FLIGHT: usize = 5;
 const IDEMPOTENT_PRODUCERS: u64 = 3;
 
-/// A produce with acks=all that waits for its answer.
+/// An `acks=all` produce request that is waiting for its acknowledgement.
 #[derive(Debug)]
 pub(crate) struct WaitingProduce {
     partition: Arc<Partition>,
     token: u64,
     base_offset: i64,
     end: BatchEnd,
-    /// The idempotent producer that sent it.
+    /// The producer id, if the producer is idempotent.
     producer: Option<i64>,
-    told: oneshot::Receiver<Committed>,
+    receiver: oneshot::Receiver<Committed>,
 }
 
 /// An idempotent producer.
 #[derive(Debug)]
 pub(crate) struct Producer {
     id: i64,
-    lanes: BTreeMap<GroupId, Lane>,
+    partitions: BTreeMap<GroupId, PartitionState>,
 }
 
-/// What an idempotent producer has for one partition.
+/// An idempotent producer's state for one partition.
 #[derive(Debug, Default)]
-struct Lane {
+struct PartitionState {
     next_sequence: i32,
-    /// Not acknowledged, in order; the first `sent` of them are on their way.
+    /// Unacknowledged batches, in order. The first `sent` are in flight.
     queue: VecDeque<Batch>,
     sent: usize,
-    /// The newest that were acknowledged, with their offsets.
-    done: VecDeque<(Batch, i64)>,
+    /// The most recently acknowledged batches, with their base offsets.
+    acked: VecDeque<(Batch, i64)>,
 }
 
 #[derive(Debug, Clone)]
@@ -62,35 +63,35 @@ struct Batch {
 }
 
 impl Producer {
-    pub(crate) fn hang_up(&mut self) {
-        self.lanes.values_mut().for_each(|lane| lane.sent = 0);
+    pub(crate) fn disconnect(&mut self) {
+        self.partitions.values_mut().for_each(|state| state.sent = 0);
     }
 
     /// Stops producing to a partition.
     pub(crate) fn leave(&mut self, partition: GroupId) {
-        self.lanes.remove(&partition);
+        self.partitions.remove(&partition);
     }
 
-    /// Repeats no more what stands below `start`.
+    /// Stops resending the batches below offset `start`.
     pub(crate) fn forget_below(&mut self, partition: GroupId, start: i64) {
-        if let Some(lane) = self.lanes.get_mut(&partition) {
-            lane.done.retain(|(_, base)| *base >= start);
+        if let Some(state) = self.partitions.get_mut(&partition) {
+            state.acked.retain(|(_, base)| *base >= start);
         }
     }
 
     pub(crate) fn leave_all(&mut self, is_gone: &dyn Fn(&GroupId) -> bool) {
-        self.lanes.retain(|id, _| !is_gone(id));
+        self.partitions.retain(|id, _| !is_gone(id));
     }
 }
 
-/// What an error tells of a batch.
-fn may_be_there(error: &AppendError) -> bool {
-    // Written and perhaps not cut back; or the replica failed in the middle of it.
+/// Whether the batch may be in the log despite this error.
+fn is_indeterminate(error: &AppendError) -> bool {
+    // The batch may have been written and not truncated, or the replica failed during the append.
     matches!(error, AppendError::Log(LogError::Io { .. }) | AppendError::Replica(_))
 }
 
 impl World {
-    /// One request of some producer.
+    /// Sends one produce request to a random partition.
     pub(crate) fn produce(&mut self) -> Result<(), Broken> {
         let partitions = self.user_partitions();
         let Some(index) = self.random.index(partitions.len()) else {
@@ -99,11 +100,10 @@ impl World {
         self.produce_to(&partitions[index])
     }
 
-    /// One request to this partition.
     pub(crate) fn produce_to(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         let is_flipped = self.model(partition).flipped.is_some();
         if partition.topic.starts_with('w') || is_flipped || self.random.percent(40) {
-            self.produce_plainly(partition)
+            self.produce_plain(partition)
         } else {
             self.produce_idempotently(partition)
         }
@@ -129,9 +129,9 @@ impl World {
         }
         self.sent.insert(
             token,
-            Sent {
+            SentBatch {
                 partition: partition.id,
-                may_be_there: false,
+                may_be_in_log: false,
             },
         );
         (
@@ -143,7 +143,7 @@ impl World {
         )
     }
 
-    fn produce_plainly(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
+    fn produce_plain(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         let (batch, _) = self.new_batch(partition, None);
         let is_all = self.random.percent(70);
         let Some(append) = self.append(partition, &batch)? else {
@@ -152,12 +152,12 @@ impl World {
         match append {
             Append::Written(appended) => {
                 let base = appended.start.offset;
-                self.say(format!(
+                self.trace(format!(
                     "{partition} batch {} is at {base}, acks=all: {is_all}",
                     batch.token
                 ));
                 if is_all {
-                    self.wait(partition, batch.token, None, base, append.end());
+                    self.await_ack(partition, batch.token, None, base, append.end());
                 }
                 Ok(())
             }
@@ -174,30 +174,30 @@ impl World {
             self.producers = ids
                 .map(|id| Producer {
                     id: 7_000 + id,
-                    lanes: BTreeMap::new(),
+                    partitions: BTreeMap::new(),
                 })
                 .collect();
         }
         let which = self.random.below(IDEMPOTENT_PRODUCERS) as usize;
         if self.random.percent(20) {
-            return self.repeat(partition, which);
+            return self.resend_batch(partition, which);
         }
-        let lane = self.producers[which].lanes.entry(partition.id).or_default();
-        let (waiting, sent, sequence) = (lane.queue.len(), lane.sent, lane.next_sequence);
+        let state = self.producers[which].partitions.entry(partition.id).or_default();
+        let (waiting, sent, sequence) = (state.queue.len(), state.sent, state.next_sequence);
         let id = self.producers[which].id;
         if sent == waiting {
             if waiting == MAX_IN_FLIGHT {
                 return Ok(());
             }
             let (batch, count) = self.new_batch(partition, Some((id, sequence)));
-            let lane = self.producers[which].lanes.entry(partition.id).or_default();
-            lane.next_sequence += count;
-            lane.queue.push_back(batch);
+            let state = self.producers[which].partitions.entry(partition.id).or_default();
+            state.next_sequence += count;
+            state.queue.push_back(batch);
         }
         let Some(batch) = self.producers[which]
-            .lanes
+            .partitions
             .get(&partition.id)
-            .and_then(|lane| lane.queue.get(sent).cloned())
+            .and_then(|state| state.queue.get(sent).cloned())
         else {
             return Ok(());
         };
@@ -211,32 +211,32 @@ impl World {
                 *base_offset
             }
         };
-        self.say(format!("{partition} producer {id} batch {} is at {base}", batch.token));
-        if let Some(lane) = self.producers[which].lanes.get_mut(&partition.id) {
-            lane.sent += 1;
+        self.trace(format!("{partition} producer {id} batch {} is at {base}", batch.token));
+        if let Some(state) = self.producers[which].partitions.get_mut(&partition.id) {
+            state.sent += 1;
         }
-        self.wait(partition, batch.token, Some(id), base, append.end());
+        self.await_ack(partition, batch.token, Some(id), base, append.end());
         Ok(())
     }
 
-    /// Sends something again that was sent in this life of the node, or acknowledged.
-    fn repeat(&mut self, partition: &Arc<Partition>, which: usize) -> Result<(), Broken> {
+    /// Resends an in-flight or acknowledged batch, which must be detected as a duplicate.
+    fn resend_batch(&mut self, partition: &Arc<Partition>, which: usize) -> Result<(), Broken> {
         let producer = &self.producers[which];
-        let Some(lane) = producer.lanes.get(&partition.id) else {
+        let Some(state) = producer.partitions.get(&partition.id) else {
             return Ok(());
         };
-        // Only the newest five are remembered.
-        let spare = MAX_IN_FLIGHT.saturating_sub(lane.queue.len());
-        let done = lane
-            .done
+        // The broker remembers only a producer's last five batches.
+        let spare = MAX_IN_FLIGHT.saturating_sub(state.queue.len());
+        let done = state
+            .acked
             .iter()
             .rev()
             .take(spare)
             .map(|(batch, base)| (batch.clone(), Some(*base)));
-        let known: Vec<_> = lane
+        let known: Vec<_> = state
             .queue
             .iter()
-            .take(lane.sent)
+            .take(state.sent)
             .map(|batch| (batch.clone(), None))
             .chain(done)
             .collect();
@@ -257,7 +257,7 @@ impl World {
         }
     }
 
-    /// Sends one batch. `None` where it was refused, or nobody heard the answer.
+    /// Appends one batch. Returns `None` if it was rejected or the node stopped before responding.
     fn append(&mut self, partition: &Arc<Partition>, batch: &Batch) -> Result<Option<Append>, Broken> {
         let Some(node) = self.node() else { return Ok(None) };
         let rules = partition.settings().rules.clone();
@@ -266,15 +266,15 @@ impl World {
             Err(error) => return broken("a sound batch is accepted", error.to_string()),
         };
         let result = node.append(partition, &valid);
-        let is_unheard = self.is_stopped();
-        let may_be_there = match &result {
+        let has_stopped = self.is_stopped();
+        let may_be_in_log = match &result {
             Ok(_) => true,
-            Err(error) => is_unheard || may_be_there(error),
+            Err(error) => has_stopped || is_indeterminate(error),
         };
         if let Some(sent) = self.sent.get_mut(&batch.token) {
-            sent.may_be_there |= may_be_there;
+            sent.may_be_in_log |= may_be_in_log;
         }
-        if is_unheard {
+        if has_stopped {
             return Ok(None);
         }
         match result {
@@ -294,15 +294,15 @@ impl World {
                 format!("{partition}: a producer that sends in order is refused: {error}"),
             ),
             Err(error) => {
-                self.say(format!("{partition} batch {} is refused: {error}", batch.token));
+                self.trace(format!("{partition} batch {} is refused: {error}", batch.token));
                 self.report.outcome("batches refused");
                 Ok(None)
             }
         }
     }
 
-    fn wait(&mut self, partition: &Arc<Partition>, token: u64, producer: Option<i64>, base: i64, end: BatchEnd) {
-        let told = partition.committed(end);
+    fn await_ack(&mut self, partition: &Arc<Partition>, token: u64, producer: Option<i64>, base: i64, end: BatchEnd) {
+        let receiver = partition.committed(end);
         let partition = partition.clone();
         self.waiting.push(WaitingProduce {
             partition,
@@ -310,14 +310,14 @@ impl World {
             base_offset: base,
             end,
             producer,
-            told,
+            receiver,
         });
     }
 
-    pub(crate) fn hear_produces(&mut self) -> Result<(), Broken> {
+    pub(crate) fn poll_produces(&mut self) -> Result<(), Broken> {
         for mut waiting in std::mem::take(&mut self.waiting) {
-            match waiting.told.try_recv() {
-                Ok(Committed::Yes) => self.acknowledged(waiting)?,
+            match waiting.receiver.try_recv() {
+                Ok(Committed::Yes) => self.handle_ack(waiting)?,
                 Err(TryRecvError::Empty) => self.waiting.push(waiting),
                 Ok(Committed::Never | Committed::Overruled | Committed::Unknown) | Err(TryRecvError::Closed) => {
                     self.report.outcome("produces left open");
@@ -327,8 +327,8 @@ impl World {
                         .iter_mut()
                         .filter(|producer| Some(producer.id) == waiting.producer)
                     {
-                        if let Some(lane) = producer.lanes.get_mut(&id) {
-                            lane.sent = 0;
+                        if let Some(state) = producer.partitions.get_mut(&id) {
+                            state.sent = 0;
                         }
                     }
                 }
@@ -337,7 +337,7 @@ impl World {
         Ok(())
     }
 
-    fn acknowledged(&mut self, waiting: WaitingProduce) -> Result<(), Broken> {
+    fn handle_ack(&mut self, waiting: WaitingProduce) -> Result<(), Broken> {
         let WaitingProduce {
             partition,
             token,
@@ -347,39 +347,35 @@ impl World {
             ..
         } = waiting;
         self.report.outcome("produces acknowledged");
-        self.report.checked(IN_WATERMARK);
-        self.say(format!("{partition} batch {token} at {base_offset} is acknowledged"));
+        self.report.checked(BELOW_WATERMARK);
+        self.trace(format!("{partition} batch {token} at {base_offset} is acknowledged"));
         let mark = partition.reader().high_watermark().offset;
         if mark < end.offset {
             return broken(
-                IN_WATERMARK,
+                BELOW_WATERMARK,
                 format!("{partition} up to {}, and the watermark is {mark}", end.offset),
             );
         }
         let model = self.model(&partition);
-        if let Some(other) = model
-            .confirmed
-            .insert(base_offset, token)
-            .filter(|other| *other != token)
-        {
+        if let Some(other) = model.acked.insert(base_offset, token).filter(|other| *other != token) {
             return broken(
-                CONFIRMED,
+                ACKED_SURVIVES,
                 format!("{partition} at {base_offset}: both {other} and {token}"),
             );
         }
         let Some(producer) = self.producers.iter_mut().find(|each| Some(each.id) == producer) else {
             return Ok(());
         };
-        let Some(lane) = producer.lanes.get_mut(&partition.id) else {
+        let Some(state) = producer.partitions.get_mut(&partition.id) else {
             return Ok(());
         };
-        if lane.queue.front().is_some_and(|front| front.token == token)
-            && let Some(batch) = lane.queue.pop_front()
+        if state.queue.front().is_some_and(|front| front.token == token)
+            && let Some(batch) = state.queue.pop_front()
         {
-            lane.sent = lane.sent.saturating_sub(1);
-            lane.done.push_back((batch, base_offset));
-            if lane.done.len() > MAX_IN_FLIGHT {
-                lane.done.pop_front();
+            state.sent = state.sent.saturating_sub(1);
+            state.acked.push_back((batch, base_offset));
+            if state.acked.len() > MAX_IN_FLIGHT {
+                state.acked.pop_front();
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! A topic that is deleted and made again at once, while its old files are still in use.
+//! Deletes and immediately recreates a topic while its old files are still in use.
 
 use super::super::report::Broken;
 use super::super::world::World;
@@ -6,17 +6,17 @@ use super::compacted::is_compacted;
 use super::metadata::Change;
 use node::metadata::image::Overrides;
 
-/// The offsets of groups refer to it: it stays.
-const KEPT: &str = "t0";
+/// Never deleted, because the groups commit offsets for it.
+const PERMANENT_TOPIC: &str = "t0";
 
 impl World {
-    /// Deletes a topic whose partitions are written to, flushed and trimmed, and makes one of the same name, which is
-    /// written to at once.
+    /// Deletes a topic during writes, flushes and retention, then recreates it under the same name and writes to it at
+    /// once.
     pub(crate) fn recreate_topic(&mut self) -> Result<(), Broken> {
         let names: Vec<String> = self
             .metadata
             .topic_names()
-            .filter(|name| *name != KEPT)
+            .filter(|name| *name != PERMANENT_TOPIC)
             .cloned()
             .collect();
         let Some(name) = self.random.pick(&names).cloned() else {
@@ -31,13 +31,13 @@ impl World {
             self.sync_flush();
         }
         if self.random.percent(40) && !self.is_stopped() {
-            self.housekeep()?;
+            self.run_maintenance()?;
         }
         if self.is_stopped() {
             return Ok(());
         }
-        self.say(format!("{name} is deleted and made again"));
-        self.change(Change::Delete(name.clone()))?;
+        self.trace(format!("{name} is deleted and made again"));
+        self.propose_change(Change::Delete(name.clone()))?;
         if self.random.percent(40) {
             self.flush();
         }
@@ -49,7 +49,7 @@ impl World {
             configs.insert("retention.ms".into(), "3000".into());
         }
         let partitions = self.random.between(1, 2) as i32;
-        self.change(Change::Create {
+        self.propose_change(Change::Create {
             name: name.clone(),
             partitions,
             configs,
@@ -60,7 +60,7 @@ impl World {
                 return Ok(());
             }
             self.flush();
-            self.hear()?;
+            self.poll_responses()?;
             self.write_to(&name)?;
         }
         self.report.outcome("topics deleted and made again");

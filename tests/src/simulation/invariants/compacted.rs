@@ -1,4 +1,4 @@
-//! Compacted logs, against every record that was ever seen in them.
+//! Checks compacted logs against every record ever observed in them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,25 +12,25 @@ use super::super::model::Compacted;
 use super::super::report::{Broken, broken};
 use super::super::world::World;
 
-const LATEST: &str = "6 the latest record of a key stays";
-const TOMBSTONE: &str = "6 a tombstone stays until its time";
-const RESURRECTED: &str = "6 what was deleted does not come back";
-const SAME: &str = "6 what compaction leaves is what was written";
-const WHOLE: &str = "6 what no round has reached is whole";
-const PRODUCER: &str = "6 the last batch of a producer stays";
-const ONE: &str = "6 a clean log has each key once";
+const KEEPS_LATEST: &str = "6 the latest record of a key stays";
+const KEEPS_TOMBSTONE: &str = "6 a tombstone stays until its time";
+const NO_RESURRECTION: &str = "6 what was deleted does not come back";
+const UNCHANGED: &str = "6 what compaction leaves is what was written";
+const DIRTY_LOG_INTACT: &str = "6 what no round has reached is whole";
+const KEEPS_LAST_BATCH: &str = "6 the last batch of a producer stays";
+const UNIQUE_KEYS: &str = "6 a clean log has each key once";
 const VISIBLE: &str = "2 what was visible stays, compacted or not";
 const INDEX: &str = "7 in a compacted log, too, an index answers what a scan finds";
 const EPOCH: &str = "7 in a compacted log, too, an epoch is that of its batches";
 
-/// Bytes read at once.
+/// Maximum bytes per read.
 const READ_BYTES: u64 = 700;
 const MAX_DECOMPRESSED: usize = 1 << 20;
 
 type Batches = Vec<(BatchHeader, Vec<Record>)>;
 
 impl World {
-    /// After a start: what was written and not seen may be gone, from the end.
+    /// After a restart, only a suffix of records that were never visible may be missing.
     pub(crate) fn check_compacted_after_start(&mut self) -> Result<(), Broken> {
         for partition in self.compacted_partitions() {
             if partition.out_of_service().is_some() {
@@ -44,33 +44,33 @@ impl World {
                 }
                 model.restarted(end);
             }
-            self.see_new(&partition)?;
+            self.observe_new_records(&partition)?;
             self.check_compacted(&partition)?;
         }
         Ok(())
     }
 
-    /// One of them, at random, and look-ups in it.
+    /// Checks a random compacted partition, including index lookups.
     pub(crate) fn check_any_compacted(&mut self) -> Result<(), Broken> {
         let partitions = self.compacted_partitions();
         let Some(index) = self.random.index(partitions.len()) else {
             return Ok(());
         };
         let partition = partitions[index].clone();
-        self.see_new(&partition)?;
+        self.observe_new_records(&partition)?;
         self.check_compacted(&partition)
     }
 
     pub(crate) fn check_all_compacted(&mut self) -> Result<(), Broken> {
         for partition in self.compacted_partitions() {
-            self.see_new(&partition)?;
+            self.observe_new_records(&partition)?;
             self.check_compacted(&partition)?;
         }
         Ok(())
     }
 
-    /// Takes in what is new below the high watermark: no round has been there, so it has no gaps.
-    pub(crate) fn see_new(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
+    /// Adds newly committed records to the model. They are not compacted yet, so they must have no gaps.
+    pub(crate) fn observe_new_records(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         if partition.out_of_service().is_some() {
             return Ok(());
         }
@@ -87,18 +87,18 @@ impl World {
             if header.base_offset != model.seen_end && model.seen_end >= start {
                 let seen = model.seen_end;
                 return broken(
-                    WHOLE,
+                    DIRTY_LOG_INTACT,
                     format!("{partition} has nothing from {seen} to {}", header.base_offset),
                 );
             }
-            if let Err(reason) = model.see(&header, &records) {
-                return broken(SAME, format!("{partition} at {}: {reason}", header.base_offset));
+            if let Err(reason) = model.observe(&header, &records) {
+                return broken(UNCHANGED, format!("{partition} at {}: {reason}", header.base_offset));
             }
         }
         Ok(())
     }
 
-    /// Everything from `from` on; `None` where the disk has failed or the machine stopped.
+    /// Reads all committed batches starting at `from`. Returns `None` after a disk error or a crash.
     fn read_batches(&mut self, partition: &Arc<Partition>, from: i64) -> Result<Option<Batches>, Broken> {
         let reader = partition.reader().clone();
         let mut next = from.max(reader.start_offset());
@@ -114,7 +114,7 @@ impl World {
             let bytes = match read {
                 Ok(Some(Ok(bytes))) => bytes,
                 Ok(None) => return broken(INDEX, format!("{partition} has nothing at {next} below {limit:?}")),
-                Ok(Some(Err(_))) | Err(LogError::Io { .. }) if self.is_troubled() || self.is_stopped() => {
+                Ok(Some(Err(_))) | Err(LogError::Io { .. }) if self.had_disk_fault() || self.is_stopped() => {
                     return Ok(None);
                 }
                 Ok(Some(Err(error))) => return broken(INDEX, format!("{partition} at {next}: {error}")),
@@ -124,7 +124,7 @@ impl World {
             while !bytes.is_empty() {
                 let (header, records) = match parse(&mut bytes) {
                     Ok(parsed) => parsed,
-                    Err(error) => return broken(SAME, format!("{partition} at {next}: {error}")),
+                    Err(error) => return broken(UNCHANGED, format!("{partition} at {next}: {error}")),
                 };
                 if header.next_offset() <= next {
                     return broken(
@@ -138,24 +138,24 @@ impl World {
         }
     }
 
-    /// Everything that must hold of a compacted log at any time.
+    /// Checks the invariants that hold for a compacted log at all times.
     pub(crate) fn check_compacted(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         if partition.out_of_service().is_some() || self.is_stopped() {
             return Ok(());
         }
-        self.see_new(partition)?;
+        self.observe_new_records(partition)?;
         let reader = partition.reader().clone();
         let seen_end = self.compacted.get(&partition.id).map_or(0, |model| model.seen_end);
         if seen_end < reader.high_watermark().offset {
-            // What is new could not be read just now.
+            // The new records could not be read, so the model is incomplete.
             return Ok(());
         }
         let Some(batches) = self.read_batches(partition, reader.start_offset())? else {
             return Ok(());
         };
         let (start, uncleaned) = (reader.start_offset(), reader.first_uncleaned());
-        let now_ms = self.clock.latest_wall_ms();
-        let is_troubled = self.is_troubled();
+        let now_ms = self.clock.true_wall_ms();
+        let is_troubled = self.had_disk_fault();
         let World { compacted, report, .. } = self;
         let Some(model) = compacted.get(&partition.id) else {
             return Ok(());
@@ -172,10 +172,10 @@ impl World {
         if is_troubled {
             return Ok(());
         }
-        self.look_up_in(partition, &batches)
+        self.check_compacted_lookups(partition, &batches)
     }
 
-    fn look_up_in(&mut self, partition: &Arc<Partition>, batches: &Batches) -> Result<(), Broken> {
+    fn check_compacted_lookups(&mut self, partition: &Arc<Partition>, batches: &Batches) -> Result<(), Broken> {
         let reader = partition.reader().clone();
         let limit = reader.high_watermark();
         let end = batches.last().map_or(0, |(header, _)| header.next_offset());
@@ -194,7 +194,7 @@ impl World {
             .map(|header| header.base_offset);
         let expected = batches.iter().find(|(header, _)| header.last_offset() >= from);
         let expected = expected.map(|(header, _)| header.base_offset);
-        if found != expected && !self.is_stopped() && !self.is_troubled() {
+        if found != expected && !self.is_stopped() && !self.had_disk_fault() {
             return broken(
                 INDEX,
                 format!("{partition} at {from}: the batch {found:?}, a scan finds {expected:?}"),
@@ -223,7 +223,7 @@ impl World {
             ),
         ] {
             let Ok(found) = found else {
-                if self.is_troubled() || self.is_stopped() {
+                if self.had_disk_fault() || self.is_stopped() {
                     return Ok(());
                 }
                 return broken(INDEX, format!("{partition} {what}: {found:?}"));
@@ -239,7 +239,7 @@ impl World {
         Ok(())
     }
 
-    /// When nothing is left to clean: below the clean end each key stands once.
+    /// After compaction has finished, each key must appear at most once below the first dirty offset.
     pub(crate) fn check_clean(&mut self) -> Result<(), Broken> {
         let Some(node) = self.node() else { return Ok(()) };
         for partition in self.compacted_partitions() {
@@ -256,11 +256,11 @@ impl World {
                 .flat_map(|(_, records)| records)
                 .filter(|it| it.offset < dirty_from)
             {
-                self.report.checked(ONE);
+                self.report.checked(UNIQUE_KEYS);
                 if let Some(other) = seen.insert(record.key.clone(), record.offset) {
                     let offset = record.offset;
                     return broken(
-                        ONE,
+                        UNIQUE_KEYS,
                         format!("{partition}: a key stands at {other} and {offset}, below {dirty_from}"),
                     );
                 }
@@ -279,29 +279,29 @@ fn check_records(
     uncleaned: i64,
     now_ms: i64,
 ) -> Result<(), Broken> {
-    let there: BTreeMap<i64, &Record> = batches
+    let present: BTreeMap<i64, &Record> = batches
         .iter()
         .flat_map(|(_, records)| records)
         .map(|record| (record.offset, record))
         .collect();
-    report.checked(SAME);
-    for (offset, record) in &there {
+    report.checked(UNCHANGED);
+    for (offset, record) in &present {
         if model.known.get(offset) != Some(*record) {
             let known = model.known.get(offset);
             return broken(
-                SAME,
+                UNCHANGED,
                 format!("{partition} at {offset}: {record:?}, {known:?} was written"),
             );
         }
     }
-    report.checked(WHOLE);
+    report.checked(DIRTY_LOG_INTACT);
     let missing = model
         .known
         .range(uncleaned.max(start)..)
-        .find(|(offset, _)| !there.contains_key(offset));
+        .find(|(offset, _)| !present.contains_key(offset));
     if let Some((missing, _)) = missing {
         return broken(
-            WHOLE,
+            DIRTY_LOG_INTACT,
             format!("{partition} has lost the record at {missing}, not below {uncleaned}"),
         );
     }
@@ -311,37 +311,37 @@ fn check_records(
     }
     for (key, record) in latest
         .into_iter()
-        .filter(|(_, record)| !there.contains_key(&record.offset))
+        .filter(|(_, record)| !present.contains_key(&record.offset))
     {
-        report.checked(LATEST);
+        report.checked(KEEPS_LATEST);
         if record.value.is_some() {
             return broken(
-                LATEST,
+                KEEPS_LATEST,
                 format!("{partition} has lost {key:?}, last at {}", record.offset),
             );
         }
-        report.checked(TOMBSTONE);
+        report.checked(KEEPS_TOMBSTONE);
         let horizon = model.horizons.get(&record.offset);
         if horizon.is_none_or(|horizon| *horizon > now_ms) {
             let offset = record.offset;
             return broken(
-                TOMBSTONE,
+                KEEPS_TOMBSTONE,
                 format!("{partition}: that of {key:?} at {offset} is gone at {now_ms}, {horizon:?}"),
             );
         }
-        report.checked(RESURRECTED);
-        if let Some(back) = there.values().find(|other| other.key == *key) {
-            return broken(RESURRECTED, format!("{partition}: {key:?} at {}", back.offset));
+        report.checked(NO_RESURRECTION);
+        if let Some(back) = present.values().find(|other| other.key == *key) {
+            return broken(NO_RESURRECTION, format!("{partition}: {key:?} at {}", back.offset));
         }
     }
     for (producer, last) in model.last_batches().filter(|(_, last)| *last >= start) {
-        report.checked(PRODUCER);
+        report.checked(KEEPS_LAST_BATCH);
         let is_there = batches
             .iter()
             .any(|(header, _)| header.producer_id == producer && header.last_offset() == last);
         if !is_there {
             return broken(
-                PRODUCER,
+                KEEPS_LAST_BATCH,
                 format!("{partition}: that of {producer}, up to {last}, is gone"),
             );
         }

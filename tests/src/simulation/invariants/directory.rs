@@ -1,4 +1,4 @@
-//! What is in a partition's directory is its own.
+//! Checks that a partition's directory contains only that partition's files.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use super::super::world::World;
 const OWN_FILES: &str = "a topic's directory has no files of another";
 
 impl World {
-    /// Looks into the directory of every partition that serves. A disk that failed may have left something behind.
+    /// Checks the directory of every online partition. Skipped after a disk fault, which may leave stray files.
     pub(crate) fn check_directories(&mut self) -> Result<(), Broken> {
-        if self.is_troubled() || self.is_stopped() {
+        if self.had_disk_fault() || self.is_stopped() {
             return Ok(());
         }
         for partition in self.user_partitions().into_iter().chain(self.compacted_partitions()) {
@@ -32,7 +32,7 @@ impl World {
         };
         self.report.checked(OWN_FILES);
         let bases: Vec<i64> = reader.segments().iter().map(|segment| segment.base_offset()).collect();
-        // What retention has removed meanwhile may still be on its way.
+        // Files of a running compaction round, or of segments that are pending deletion, may still exist.
         let cleaning = self.running.as_ref().and_then(|running| running.cleaning.as_ref());
         let is_cleaned = cleaning.is_some_and(|round| round.partition().id == partition.id);
         let is_own = |name: &str| match parse_name(name) {

@@ -1,4 +1,4 @@
-//! What the logs hold, against what clients were told.
+//! Checks the logs' contents against the responses that clients received.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,29 +8,29 @@ use node::Partition;
 use storage::log::LogError;
 use storage::record_batch::{BatchHeader, Records, verify_crc};
 
-use super::super::model::{PartitionModel, Placed};
+use super::super::model::{ObservedBatch, PartitionModel};
 use super::super::report::{Broken, Report, broken};
 use super::super::world::World;
 
-pub(crate) const CONFIRMED: &str = "1 what was acknowledged with acks=all survives";
-const KILL: &str = "1 a kill alone loses nothing that was written";
+pub(crate) const ACKED_SURVIVES: &str = "1 what was acknowledged with acks=all survives";
+const SURVIVES_KILL: &str = "1 a kill alone loses nothing that was written";
 const VISIBLE: &str = "2 what was visible stays, the same bytes";
-const ONCE: &str = "3 offsets are assigned once, without gaps";
+const NO_GAPS: &str = "3 offsets are assigned once, without gaps";
 pub(crate) const EXACTLY_ONCE: &str = "4 a batch is in the log once";
 const SEQUENCE: &str = "4 an idempotent producer's batches stand in order";
-const REFUSED: &str = "what was refused is not in the log";
-const NOT_CUT: &str = "10 damage below the synced mark is not cut";
+const REJECTED: &str = "what was refused is not in the log";
+const NOT_TRUNCATED: &str = "10 damage below the synced mark is not cut";
 const DELETED: &str = "records that were answered as deleted stay deleted";
 const RETENTION: &str = "retention removes what has expired, and nothing else";
 const READABLE: &str = "what is below the high watermark can be read";
 
-/// Bytes read at once.
+/// Maximum bytes per read.
 const READ_BYTES: u64 = 700;
 const MAX_DECOMPRESSED: usize = 1 << 20;
 
 impl World {
-    /// A caching partition that could not be opened yet (the disk is full, say) shows only later what it has lost.
-    fn forget_weak_that_are_closed(&mut self) {
+    /// A `write.caching` partition that could not be opened, for example on a full disk, reveals its losses only later.
+    fn reset_offline_cached_models(&mut self) {
         let open: Vec<_> = (self.user_partitions().iter())
             .filter(|partition| partition.out_of_service().is_none())
             .map(|partition| partition.id)
@@ -38,70 +38,70 @@ impl World {
         let closed = self
             .partitions
             .iter_mut()
-            .filter(|(id, model)| model.is_weak && !open.contains(id));
-        closed.for_each(|(_, model)| model.forget_from(0));
+            .filter(|(id, model)| model.is_cached && !open.contains(id));
+        closed.for_each(|(_, model)| model.truncate(0));
     }
 
-    /// After a start: everything is read again.
-    pub(crate) fn check_logs_after_start(&mut self, is_calm: bool) -> Result<(), Broken> {
+    /// Rereads and checks all logs after a restart.
+    pub(crate) fn check_logs_after_start(&mut self, is_fault_free: bool) -> Result<(), Broken> {
         let loses_cache = self.may_lose_cache();
-        let was_troubled = self.trouble.disk || !is_calm;
+        let had_faults = self.faults.disk || !is_fault_free;
         if loses_cache {
-            self.forget_weak_that_are_closed();
+            self.reset_offline_cached_models();
         }
         for partition in self.user_partitions() {
             let reader = partition.reader().clone();
             let end = reader.end_offset();
             let is_up = partition.out_of_service().is_none();
             let (start, mark) = (reader.start_offset(), reader.high_watermark().offset);
-            self.say(format!(
+            self.trace(format!(
                 "{partition} has {start} to {mark} of {end}, in service: {is_up}"
             ));
             let model = self.model(&partition);
-            if model.is_weak && loses_cache && is_up {
-                model.forget_from(end);
+            if model.is_cached && loses_cache && is_up {
+                model.truncate(end);
             }
             let written = std::mem::take(&mut model.written);
             if !is_up && model.flipped.is_none() {
-                // Nothing of it can be read until the next start; what was written stays to be looked for.
+                // The partition is unreadable until the next start, so keep its written batches for that check.
                 self.model(&partition).written = written;
                 continue;
             }
             let known_end = model.end();
             if is_up && end < known_end && model.flipped.is_some() {
                 return broken(
-                    NOT_CUT,
+                    NOT_TRUNCATED,
                     format!("{partition} was seen up to {known_end} and ends at {end}"),
                 );
             }
             if is_up && end < known_end {
                 return broken(
-                    CONFIRMED,
+                    ACKED_SURVIVES,
                     format!("{partition} was seen up to {known_end} and ends at {end}"),
                 );
             }
-            self.check_start(&partition, None)?;
-            // Of what has expired a snapshot has each producer's last batch only.
+            self.check_log_start(&partition, None)?;
+            // For expired segments, the producer snapshot keeps only each producer's last batch.
             let producers = self.producers.iter_mut();
             producers.for_each(|producer| producer.forget_below(partition.id, start));
             self.read_from(&partition, reader.start_offset())?;
-            self.check_confirmed(&partition, is_up)?;
-            if !loses_cache && !was_troubled && is_up {
-                self.report.checked(KILL);
+            self.check_acked(&partition, is_up)?;
+            if !loses_cache && !had_faults && is_up {
+                self.report.checked(SURVIVES_KILL);
                 let model = self.model(&partition);
                 let start = reader.start_offset();
                 let lost = written
                     .iter()
-                    .find(|written| written.base_offset >= start && !model.places.contains_key(&written.token));
+                    .find(|written| written.base_offset >= start && !model.offsets.contains_key(&written.token));
                 if let Some(lost) = lost.filter(|_| model.flipped.is_none()) {
                     return broken(
-                        KILL,
+                        SURVIVES_KILL,
                         format!("{partition} lost the batch written at {}", lost.base_offset),
                     );
                 }
             }
             let mark = reader.high_watermark().offset;
-            if is_up && is_calm && mark != reader.end_offset() {
+            if is_up && is_fault_free && mark != reader.end_offset() {
                 let end = reader.end_offset();
                 return broken(
                     READABLE,
@@ -112,16 +112,16 @@ impl World {
         Ok(())
     }
 
-    fn check_confirmed(&mut self, partition: &Arc<Partition>, is_up: bool) -> Result<(), Broken> {
-        self.report.checked(CONFIRMED);
+    fn check_acked(&mut self, partition: &Arc<Partition>, is_up: bool) -> Result<(), Broken> {
+        self.report.checked(ACKED_SURVIVES);
         let start = partition.reader().start_offset();
         let model = self.model(partition);
         let limit = model.flipped.unwrap_or(i64::MAX);
-        for (base, token) in model.confirmed.range(start..) {
-            let there = model.log.get(base).is_some_and(|placed| placed.token == *token);
-            if !there && *base < limit {
+        for (base, token) in model.acked.range(start..) {
+            let is_present = model.log.get(base).is_some_and(|placed| placed.token == *token);
+            if !is_present && *base < limit {
                 return broken(
-                    CONFIRMED,
+                    ACKED_SURVIVES,
                     format!("{partition} has no batch {token} at {base}, in service: {is_up}"),
                 );
             }
@@ -129,7 +129,7 @@ impl World {
         Ok(())
     }
 
-    /// Reads from `from` to the high watermark, and takes in what is new.
+    /// Reads from `from` to the high watermark, and adds new batches to the model.
     pub(crate) fn read_from(&mut self, partition: &Arc<Partition>, from: i64) -> Result<(), Broken> {
         let reader = partition.reader().clone();
         let mut next = from.max(reader.start_offset());
@@ -144,16 +144,18 @@ impl World {
             let bytes = match read {
                 Ok(Some(Ok(bytes))) => bytes,
                 Ok(None) => return broken(READABLE, format!("{partition} has nothing at {next} below {limit:?}")),
-                Ok(Some(Err(_))) | Err(LogError::Io { .. }) if self.is_troubled() || self.is_stopped() => return Ok(()),
+                Ok(Some(Err(_))) | Err(LogError::Io { .. }) if self.had_disk_fault() || self.is_stopped() => {
+                    return Ok(());
+                }
                 Ok(Some(Err(error))) => return broken(READABLE, format!("{partition} at {next}: {error}")),
                 Err(error) if self.is_flipped(partition) => {
                     self.report.outcome("reads refused for a flipped bit");
-                    self.say(format!("{partition} at {next}: {error}"));
+                    self.trace(format!("{partition} at {next}: {error}"));
                     return Ok(());
                 }
                 Err(error) => return broken(READABLE, format!("{partition} at {next}: {error}")),
             };
-            let Some(after) = self.take_in(partition, next, bytes.into())? else {
+            let Some(after) = self.observe_batches(partition, next, bytes.into())? else {
                 return Ok(());
             };
             if after <= next {
@@ -169,8 +171,9 @@ impl World {
             .is_some_and(|model| model.flipped.is_some())
     }
 
-    /// Takes in batches that were read from `from` on. Answers the offset after them; `None` where a flipped bit shows.
-    pub(crate) fn take_in(
+    /// Checks and records batches read at offset `from`. Returns the next offset, or `None` on reaching injected
+    /// corruption.
+    pub(crate) fn observe_batches(
         &mut self,
         partition: &Arc<Partition>,
         from: i64,
@@ -180,7 +183,7 @@ impl World {
         let mut next = from;
         let mut is_first = true;
         while !bytes.is_empty() {
-            let (header, placed, batch_len) = match parse(&bytes) {
+            let (header, observed, batch_len) = match parse(&bytes) {
                 Ok(parsed) => parsed,
                 Err(_) if is_flipped => {
                     self.report.outcome("flipped bits seen by consumers");
@@ -189,16 +192,16 @@ impl World {
                 Err(error) => return broken(READABLE, format!("{partition} at {next}: {error}")),
             };
             let _ = bytes.split_to(batch_len);
-            if is_first && !(header.base_offset <= from && from < placed.next_offset) && !is_flipped {
-                let (base, end) = (header.base_offset, placed.next_offset);
+            if is_first && !(header.base_offset <= from && from < observed.next_offset) && !is_flipped {
+                let (base, end) = (header.base_offset, observed.next_offset);
                 return broken(
                     "7 what the index answers is what a scan finds",
                     format!("{partition}: a read from {from} begins with the batch {base}..{end}"),
                 );
             }
             is_first = false;
-            next = placed.next_offset;
-            let result = self.place(partition, &header, placed);
+            next = observed.next_offset;
+            let result = self.observe_batch(partition, &header, observed);
             match result {
                 Err(_) if is_flipped => {
                     self.report.outcome("flipped bits seen by consumers");
@@ -210,8 +213,13 @@ impl World {
         Ok(Some(next))
     }
 
-    fn place(&mut self, partition: &Arc<Partition>, header: &BatchHeader, placed: Placed) -> Result<(), Broken> {
-        let sent = self.sent.get(&placed.token).cloned();
+    fn observe_batch(
+        &mut self,
+        partition: &Arc<Partition>,
+        header: &BatchHeader,
+        batch: ObservedBatch,
+    ) -> Result<(), Broken> {
+        let sent = self.sent.get(&batch.token).cloned();
         self.model(partition);
         let World {
             partitions,
@@ -226,60 +234,60 @@ impl World {
         let at = format!("{partition} at {base}");
         if let Some(known) = model.log.get(&base) {
             report.checked(VISIBLE);
-            if *known != placed {
-                return broken(VISIBLE, format!("{at}: {known:?} was seen, now {placed:?}"));
+            if *known != batch {
+                return broken(VISIBLE, format!("{at}: {known:?} was seen, now {batch:?}"));
             }
             return Ok(());
         }
-        check_new(model, report, header, &placed, &at)?;
-        report.checked(REFUSED);
+        check_new(model, report, header, &batch, &at)?;
+        report.checked(REJECTED);
         match sent {
-            None => return broken(REFUSED, format!("{at}: nobody sent batch {}", placed.token)),
+            None => return broken(REJECTED, format!("{at}: nobody sent batch {}", batch.token)),
             Some(sent) if sent.partition != partition.id => {
                 return broken(
-                    REFUSED,
-                    format!("{at}: batch {} was sent to {:?}", placed.token, sent.partition),
+                    REJECTED,
+                    format!("{at}: batch {} was sent to {:?}", batch.token, sent.partition),
                 );
             }
-            Some(sent) if !sent.may_be_there => {
-                return broken(REFUSED, format!("{at}: batch {} was refused every time", placed.token));
+            Some(sent) if !sent.may_be_in_log => {
+                return broken(REJECTED, format!("{at}: batch {} was refused every time", batch.token));
             }
             Some(_) => {}
         }
-        trace.number(placed.hash);
-        model.places.insert(placed.token, base);
-        model.log.insert(base, placed);
+        trace.number(batch.hash);
+        model.offsets.insert(batch.token, base);
+        model.log.insert(base, batch);
         Ok(())
     }
 
-    /// Looks at where the log begins: what is gone had to go.
-    /// `left` are the bytes of what is still there, unless it may have had more when retention ran.
-    pub(crate) fn check_start(&mut self, partition: &Arc<Partition>, left: Option<u64>) -> Result<(), Broken> {
+    /// Checks that retention or DeleteRecords justifies the log start offset. `log_bytes` is the log's size, or `None`
+    /// if the log may have been larger when retention ran.
+    pub(crate) fn check_log_start(&mut self, partition: &Arc<Partition>, log_bytes: Option<u64>) -> Result<(), Broken> {
         let start = partition.reader().start_offset();
-        // It may have been decided before the clock was set back.
-        let now_ms = self.clock.latest_wall_ms();
+        // Retention may have run before the clock was set back.
+        let now_ms = self.clock.true_wall_ms();
         self.report.checked(RETENTION);
         let model = self.model(partition);
         if start > model.start {
             if model.flipped.is_none()
-                && start > model.asked_start
-                && let Err(reason) = model.may_be_removed_below(start, now_ms, left)
+                && start > model.requested_start
+                && let Err(reason) = model.may_be_removed_below(start, now_ms, log_bytes)
             {
                 return broken(RETENTION, format!("{partition} begins at {start}: {reason}"));
             }
             model.start = start;
             self.report.outcome("log starts moved by retention");
         }
-        // Where a start found damage nothing may be readable at all.
+        // If recovery found corruption, the log may be entirely unreadable.
         let model = self.model(partition);
-        if start < model.answered_start && model.flipped.is_none() && partition.out_of_service().is_none() {
-            let answered = model.answered_start;
+        if start < model.acked_start && model.flipped.is_none() && partition.out_of_service().is_none() {
+            let answered = model.acked_start;
             return broken(
                 DELETED,
                 format!("{partition} begins at {start}, and {answered} was answered"),
             );
         }
-        // Damage below what was deleted takes the watermark below the start.
+        // Corruption below the deleted offset puts the high watermark below the log start offset.
         let mark = partition.reader().high_watermark().offset;
         if start > mark && partition.out_of_service().is_none() {
             return broken(
@@ -290,7 +298,7 @@ impl World {
         Ok(())
     }
 
-    /// Forgets what was known of topics that are gone.
+    /// Discards the models of deleted topics.
     pub(crate) fn drop_deleted_topics(&mut self) {
         let Some(node) = self.node() else { return };
         let image = node.image();
@@ -302,28 +310,28 @@ impl World {
     }
 }
 
-/// A batch that was not seen before must follow the last one that was.
+/// A new batch must directly follow the last observed batch.
 fn check_new(
     model: &mut PartitionModel,
     report: &mut Report,
     header: &BatchHeader,
-    placed: &Placed,
+    placed: &ObservedBatch,
     at: &str,
 ) -> Result<(), Broken> {
-    report.checked(ONCE);
+    report.checked(NO_GAPS);
     let end = model.end();
     if header.base_offset != end && !(model.log.is_empty() || header.base_offset == model.start) {
-        return broken(ONCE, format!("{at}: the batch before ends at {end}"));
+        return broken(NO_GAPS, format!("{at}: the batch before ends at {end}"));
     }
     if header.base_offset < end {
-        return broken(ONCE, format!("{at}: offsets up to {end} were assigned before"));
+        return broken(NO_GAPS, format!("{at}: offsets up to {end} were assigned before"));
     }
     if header.base_offset != end {
-        // What lies between has expired without having been seen, its sequences included: reads of it had failed.
+        // The batches in the gap expired unobserved because reads failed, so the expected sequence numbers are unknown.
         model.sequences.clear();
     }
     report.checked(EXACTLY_ONCE);
-    if let Some(other) = model.places.get(&placed.token) {
+    if let Some(other) = model.offsets.get(&placed.token) {
         return broken(
             EXACTLY_ONCE,
             format!("{at}: batch {} stands at {other} already", placed.token),
@@ -344,7 +352,7 @@ fn check_new(
     Ok(())
 }
 
-fn parse(bytes: &Bytes) -> Result<(BatchHeader, Placed, usize), String> {
+fn parse(bytes: &Bytes) -> Result<(BatchHeader, ObservedBatch, usize), String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     let batch = bytes.get(..header.size()).ok_or("half a batch")?;
     verify_crc(batch, &header).map_err(|error| error.to_string())?;
@@ -361,7 +369,7 @@ fn parse(bytes: &Bytes) -> Result<(BatchHeader, Placed, usize), String> {
             .map(u64::from_be_bytes);
         token = token.or(key);
     }
-    let placed = Placed {
+    let placed = ObservedBatch {
         token: token.ok_or("a record without our key")?,
         next_offset: header.next_offset(),
         epoch: header.leader_epoch,

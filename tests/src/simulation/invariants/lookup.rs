@@ -1,4 +1,4 @@
-//! What the indexes answer, against a walk over everything that was seen.
+//! Checks index lookups against a scan of all observed batches.
 
 use std::sync::Arc;
 
@@ -11,12 +11,11 @@ use super::super::world::World;
 
 const NEWEST: &str = "7 the newest record is what a scan finds";
 const EPOCH: &str = "7 a leader epoch ends where a scan finds it";
-/// No epoch.
-const UNDEFINED: (i32, i64) = storage::leader_epochs::UNDEFINED;
+const UNDEFINED_EPOCH: (i32, i64) = storage::leader_epochs::UNDEFINED;
 const INDEX: &str = "7 what the index answers is what a scan finds";
 
 impl World {
-    /// Reads at any offset, and asks for any time.
+    /// Checks random lookups by offset, timestamp and leader epoch.
     pub(crate) fn check_lookups(&mut self) -> Result<(), Broken> {
         let partitions = self.user_partitions();
         let Some(index) = self.random.index(partitions.len()) else {
@@ -30,14 +29,14 @@ impl World {
         self.read_from(&partition, end)?;
         self.check_offset(&partition)?;
         self.check_time(&partition)?;
-        self.check_newest(&partition)?;
+        self.check_max_timestamp(&partition)?;
         self.check_epoch(&partition)
     }
 
     fn check_offset(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         let reader = partition.reader().clone();
         let (start, limit) = (reader.start_offset(), reader.high_watermark());
-        // A read before this one may have failed: then not all is known that a look-up may find.
+        // If an earlier read failed, the model is incomplete and cannot predict the result.
         if start >= limit.offset || self.model(partition).end() != limit.offset {
             return Ok(());
         }
@@ -57,8 +56,8 @@ impl World {
             Err(error) => return broken(INDEX, format!("{partition} at {from}: {error}")),
         };
         match bytes {
-            Ok(bytes) => self.take_in(partition, from, bytes.into()).map(|_| ()),
-            Err(_) if self.is_troubled() || self.is_stopped() => Ok(()),
+            Ok(bytes) => self.observe_batches(partition, from, bytes.into()).map(|_| ()),
+            Err(_) if self.had_disk_fault() || self.is_stopped() => Ok(()),
             Err(error) => broken(INDEX, format!("{partition} at {from}: {error}")),
         }
     }
@@ -80,7 +79,7 @@ impl World {
         self.report.checked(INDEX);
         let found = match reader.offset_for_timestamp(wanted, limit, 1 << 20) {
             Ok(found) => found.map(|found| (found.offset, found.timestamp)),
-            Err(_) if self.is_troubled() || self.is_stopped() => return Ok(()),
+            Err(_) if self.had_disk_fault() || self.is_stopped() => return Ok(()),
             Err(error) => return broken(INDEX, format!("{partition} at time {wanted}: {error}")),
         };
         if found != expected {
@@ -95,7 +94,7 @@ impl World {
 
 impl World {
     /// ListOffsets −3: the earliest of the records with the largest timestamp.
-    fn check_newest(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
+    fn check_max_timestamp(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         let reader = partition.reader().clone();
         let limit = reader.high_watermark();
         let start = reader.start_offset();
@@ -108,7 +107,7 @@ impl World {
         self.report.checked(NEWEST);
         let found = match reader.max_timestamp(limit, 1 << 20) {
             Ok(found) => found.map(|found| (found.offset, found.timestamp)),
-            Err(_) if self.is_troubled() || self.is_stopped() => return Ok(()),
+            Err(_) if self.had_disk_fault() || self.is_stopped() => return Ok(()),
             Err(error) => return broken(NEWEST, format!("{partition}: {error}")),
         };
         if found != expected {
@@ -136,25 +135,25 @@ impl World {
         let Some((epoch, _)) = self.random.pick(&epochs).copied() else {
             return Ok(());
         };
-        let asked = epoch + self.random.below(3) as i32 - 1;
+        let requested = epoch + self.random.below(3) as i32 - 1;
         let floor = epochs
             .iter()
             .map(|(epoch, _)| *epoch)
-            .filter(|epoch| *epoch <= asked)
+            .filter(|epoch| *epoch <= requested)
             .max();
-        let later = epochs.iter().find(|(epoch, _)| *epoch > asked);
+        let later = epochs.iter().find(|(epoch, _)| *epoch > requested);
         let expected_end = later.map_or(end, |(_, base)| *base);
         self.report.checked(EPOCH);
-        let found = reader.end_offset_for_epoch(asked);
+        let found = reader.end_offset_for_epoch(requested);
         let fits = match found {
-            UNDEFINED => asked > latest || asked < 0,
-            (epoch, end) => epoch <= asked && floor.is_none_or(|floor| epoch >= floor) && end == expected_end,
+            UNDEFINED_EPOCH => requested > latest || requested < 0,
+            (epoch, end) => epoch <= requested && floor.is_none_or(|floor| epoch >= floor) && end == expected_end,
         };
         if !fits {
             return broken(
                 EPOCH,
                 format!(
-                    "{partition}: epoch {asked} of {latest} is answered {found:?}, a scan finds {floor:?} up to {expected_end}"
+                    "{partition}: epoch {requested} of {latest} is answered {found:?}, a scan finds {floor:?} up to {expected_end}"
                 ),
             );
         }
@@ -164,7 +163,7 @@ impl World {
 
 /// Offsets and timestamps of all records from `start` on.
 fn timestamps(model: &PartitionModel, start: i64) -> impl Iterator<Item = (i64, i64)> {
-    let records = |(base, placed): (&i64, &super::super::model::Placed)| {
+    let records = |(base, placed): (&i64, &super::super::model::ObservedBatch)| {
         let base = *base;
         placed
             .timestamps

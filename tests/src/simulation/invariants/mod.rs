@@ -1,4 +1,4 @@
-//! What must hold, by its number among the design's invariants where it has one.
+//! The invariant checks. A number at the start of an invariant's text refers to the design's list of invariants.
 
 mod compacted;
 mod directory;
@@ -6,6 +6,6 @@ mod log;
 mod lookup;
 mod service;
 
-pub(crate) use log::{CONFIRMED, EXACTLY_ONCE};
+pub(crate) use log::{ACKED_SURVIVES, EXACTLY_ONCE};
 
 pub(crate) const METADATA: &str = "metadata: whole or absent, answered means done";

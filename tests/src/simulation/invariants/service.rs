@@ -1,4 +1,4 @@
-//! Who serves: after a start, and at the end, everybody but the quarantined.
+//! Availability checks: after a restart and at the end of a run, all partitions except quarantined ones are online.
 
 use node::FaultKind;
 
@@ -6,47 +6,47 @@ use super::super::report::{Broken, broken};
 use super::super::start::RESTART;
 use super::super::world::World;
 
-const DAMAGE: &str = "only what was read and is wrong is damage";
+const NO_FALSE_CORRUPTION: &str = "only what was read and is wrong is damage";
 const NO_PANIC: &str = "a replica never breaks its own invariants";
 
 impl World {
-    /// After a start: every partition of the metadata is open and takes batches, or there is a reason.
-    pub(crate) fn check_service(&mut self, is_calm: bool) -> Result<(), Broken> {
+    /// Checks that every partition is open and writable, unless an injected fault explains why not.
+    pub(crate) fn check_availability(&mut self, is_fault_free: bool) -> Result<(), Broken> {
         let Some(node) = self.node() else { return Ok(()) };
         self.check_no_panic()?;
         let image = node.image();
         for topic in image.topics() {
             for index in 0..topic.partitions.len() as i32 {
                 let Some(partition) = node.topics().partition_by_id(topic.id, index) else {
-                    if is_calm {
+                    if is_fault_free {
                         return broken(RESTART, format!("{}-{index} was not opened", topic.name));
                     }
                     continue;
                 };
                 self.report.checked(RESTART);
-                self.report.checked(DAMAGE);
-                let is_flipped = self.may_be_refused(partition.id)
+                self.report.checked(NO_FALSE_CORRUPTION);
+                let is_flipped = self.may_be_quarantined(partition.id)
                     || self
                         .partitions
                         .get(&partition.id)
                         .is_some_and(|model| model.flipped.is_some());
-                if let Some(trouble) = partition.trouble()
-                    && trouble.kind == FaultKind::Damaged
+                if let Some(fault) = partition.trouble()
+                    && fault.kind == FaultKind::Damaged
                     && !is_flipped
-                    && !self.has_lost_anything()
+                    && !self.had_sync_failure()
                 {
-                    return broken(DAMAGE, format!("{partition}: {}", trouble.reason));
+                    return broken(NO_FALSE_CORRUPTION, format!("{partition}: {}", fault.reason));
                 }
                 match partition.out_of_service() {
                     Some(reason) if is_flipped => {
                         self.report.outcome("quarantined for a flipped bit");
-                        self.say(format!("{partition} is quarantined: {reason}"));
+                        self.trace(format!("{partition} is quarantined: {reason}"));
                     }
-                    Some(reason) if is_calm => {
+                    Some(reason) if is_fault_free => {
                         return broken(RESTART, format!("{partition} is out of service: {reason}"));
                     }
-                    Some(reason) => self.say(format!("{partition} is out of service: {reason}")),
-                    None if is_calm && !partition.is_writable() => {
+                    Some(reason) => self.trace(format!("{partition} is out of service: {reason}")),
+                    None if is_fault_free && !partition.is_writable() => {
                         return broken(RESTART, format!("{partition} takes no batches"));
                     }
                     None => {}
@@ -56,11 +56,11 @@ impl World {
         Ok(())
     }
 
-    /// A panic inside a replica is caught at its boundary; it is a mistake all the same.
+    /// A replica catches its own panics, but each of them is still a bug.
     pub(crate) fn check_no_panic(&mut self) -> Result<(), Broken> {
         let Some(node) = self.node() else { return Ok(()) };
         if self.is_stopped() {
-            // What fails then fails with the machine.
+            // Failures during a simulated crash are expected.
             return Ok(());
         }
         self.report.checked(NO_PANIC);

@@ -1,4 +1,4 @@
-//! Passes a share consumer's requests to the broker's code, one partition at a time, and tells the ledger what that does.
+//! Passes a share consumer's requests to the real broker code, one partition at a time, and records their effects.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -16,7 +16,7 @@ use weir_coordinator::share::sessions::{CLOSE, Member, OPEN};
 use weir_wire::Part;
 
 use super::deliveries::Holder;
-use super::{GROUP, key, place};
+use super::{GROUP, key, queue_partition};
 use crate::cluster::broker::SimulatedBroker;
 use crate::cluster::groups::Handler;
 
@@ -24,17 +24,16 @@ const SAVE_TIMEOUT_MS: u64 = 5_000;
 /// A fetch is cancelled after this long, before its client gives up.
 const FETCH_TIMEOUT_MS: u64 = 100;
 
-/// A ShareFetch, or without a wish a ShareAcknowledge.
+/// A ShareFetch request, or a ShareAcknowledge request if `acquire` is `None`.
 pub(super) struct Request {
     pub(super) member: Arc<str>,
     pub(super) connection: Weak<()>,
     pub(super) epoch: i32,
     pub(super) index: i32,
-    pub(super) verdicts: Vec<Acknowledgement>,
-    pub(super) wish: Option<AcquireRequest>,
+    pub(super) acks: Vec<Acknowledgement>,
+    pub(super) acquire: Option<AcquireRequest>,
 }
 
-/// What it gets.
 #[derive(Default)]
 pub(super) struct Fetched {
     pub(super) acquired: Vec<Acquired>,
@@ -43,7 +42,7 @@ pub(super) struct Fetched {
 
 impl Handler<'_> {
     /// The outer error is the session's, the inner one the partition's.
-    pub(super) async fn share(&self, request: Request) -> Result<Result<Fetched, ResponseError>, ResponseError> {
+    pub(super) async fn handle_share(&self, request: Request) -> Result<Result<Fetched, ResponseError>, ResponseError> {
         let (broker, opens) = (self.broker(), request.epoch == OPEN);
         let member = Member {
             group: GROUP.into(),
@@ -60,7 +59,7 @@ impl Handler<'_> {
         if request.epoch == CLOSE {
             manager::release(&*broker, &member);
         }
-        // A late request may open a session on a closed connection, in the place of the member's current one.
+        // A delayed request may open a session on a closed connection, replacing the member's current session.
         if request.epoch == CLOSE || (opens && request.connection.strong_count() == 0) {
             self.stage
                 .ledger
@@ -72,8 +71,8 @@ impl Handler<'_> {
         if let Some(save) = save {
             self.await_save(&request, save).await;
         }
-        Ok(match request.wish {
-            Some(wish) => self.fetch(&member, request.index, opens, wish).await,
+        Ok(match request.acquire {
+            Some(acquire) => self.fetch(&member, request.index, opens, acquire).await,
             None => Ok(Fetched::default()),
         })
     }
@@ -83,27 +82,23 @@ impl Handler<'_> {
             stage,
             broker,
             Request {
-                member,
-                index,
-                verdicts,
-                ..
+                member, index, acks, ..
             },
         ) = (self.stage, self.broker(), request);
-        let applied = manager::acknowledge(&*broker, &key(*index), member, verdicts, &broker.share_rules(GROUP));
+        let applied = manager::acknowledge(&*broker, &key(*index), member, acks, &broker.share_rules(GROUP));
         let save = applied
             .inspect_err(|_| stage.count("verdicts that were refused"))
             .ok()??;
         let lead = (*index, save.0.leader_epoch);
-        stage.say(format!("{lead:?} takes {verdicts:?} of {member}"));
-        if stage.mishap(1) && stage.percent(50) {
+        stage.trace(format!("{lead:?} takes {acks:?} of {member}"));
+        if stage.fault_chance(1) && stage.percent(50) {
             stage
                 .to_depose
-                .set(self.partition(&place(*index)).ok().map(|it| (self.id, it.id)));
+                .set(self.partition(&queue_partition(*index)).ok().map(|it| (self.id, it.id)));
         }
         let deliveries = &mut stage.ledger.borrow_mut().queues.deliveries;
-        verdicts
-            .iter()
-            .for_each(|said| deliveries.take(lead, member, said, stage.now.get()));
+        acks.iter()
+            .for_each(|ack| deliveries.apply_ack(lead, member, ack, stage.now.get()));
         Some(save)
     }
 
@@ -118,8 +113,9 @@ impl Handler<'_> {
         }
         self.stage.count("verdicts that were saved");
         let lead = (request.index, partition.leader_epoch);
-        for said in &request.verdicts {
-            self.stage.check(|ledger| ledger.queues.deliveries.answer(lead, said));
+        for ack in &request.acks {
+            self.stage
+                .check(|ledger| ledger.queues.deliveries.confirm_ack(lead, ack));
         }
     }
 
@@ -128,7 +124,7 @@ impl Handler<'_> {
         member: &Member,
         index: i32,
         is_new: bool,
-        wish: AcquireRequest,
+        acquire: AcquireRequest,
     ) -> Result<Fetched, ResponseError> {
         let (stage, broker) = (self.stage, self.broker());
         let partition = manager::find_or_load(&broker, &key(index), is_new)?;
@@ -136,7 +132,7 @@ impl Handler<'_> {
         let fetch = ShareFetch {
             broker: broker.clone(),
             partitions: vec![partition],
-            request: wish,
+            request: acquire,
             rules: broker.share_rules(GROUP),
             min_bytes: stage.between(0, 2),
             max_bytes: stage.between(1, 2_000),
@@ -153,7 +149,7 @@ impl Handler<'_> {
             connection: connection.unwrap_or_default(),
         };
         for lot in &fetched.acquired {
-            stage.say(format!("{lead:?} locks {lot:?} for {}", member.id));
+            stage.trace(format!("{lead:?} locks {lot:?} for {}", member.id));
             stage.check(|ledger| ledger.queues.deliveries.lock(lead, &holder, lot, stage.now.get()));
         }
         let pieces = fetched.records.into_iter().map(|part| match part {

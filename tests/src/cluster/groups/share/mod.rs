@@ -1,8 +1,8 @@
-//! A share group (KIP-932), and the records that its members take.
+//! Simulates a share group (KIP-932) and the delivery of its records.
 //!
-//! Share-partitions, sessions, dead letters and both coordinators are the broker's own; the [`handler`] passes requests to them.
-//! A [`writer`] fills each partition, a [`worker`] of each member empties them, and [`deliveries`] knows what
-//! cannot be. When the faults are over every record has to be settled.
+//! Share-partitions, sessions, dead letters and both coordinators are the real code, called by [`handler`]. A
+//! [`writer`] produces to each partition, each member's [`worker`] consumes, and [`deliveries`] checks the invariants.
+//! After the faults end, every record must reach a terminal state.
 
 mod deliveries;
 mod handler;
@@ -22,38 +22,38 @@ use weir_coordinator::coordinator::{Answer, Coordinator};
 use weir_coordinator::group::{CheckedShareHeartbeat, Response, Shard};
 use weir_coordinator::share::{Key, OffsetReset, Rules};
 
-use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
-use super::{READ, Stage, TOPICS, topic_id};
-use crate::cluster::admin::PASSING;
+use super::protocol::{CLIENT, Heartbeat, HeartbeatReply, Protocol, Subscription, Unit};
+use super::{SUBSCRIBED, Stage, TOPICS, topic_id};
+use crate::cluster::admin::TRANSIENT;
 use crate::cluster::handler::result_of;
-use crate::cluster::stage::Place;
+use crate::cluster::stage::TopicPartition;
 use crate::cluster::world::World;
 use crate::simulation::Broken;
 use deliveries::Deliveries;
 
 const GROUP: &str = "sharers";
-/// The topic that is a queue, and how many partitions it has.
+/// The topic that the share group consumes, and its partition count.
 const QUEUE: (&str, i32) = TOPICS[0];
 const LOCK_MS: u64 = 300;
 const DELIVERY_LIMIT: i16 = 3;
 
-/// All that the tasks of a run have in common.
+/// State shared by the share group's writers and workers.
 #[derive(Default)]
 pub(super) struct Queues {
     deliveries: Deliveries,
-    /// Nothing new is written.
+    /// Tells the writers to stop.
     is_draining: bool,
-    /// Writers, and their transactions, that have not ended.
-    writing: usize,
+    /// The number of running writers and open transactions.
+    active_writers: usize,
 }
 
 impl Queues {
     pub(super) fn state(&self) -> String {
-        format!("{} writers are at work", self.writing)
+        format!("{} writers are at work", self.active_writers)
     }
 }
 
-/// Chooses the group's rules, and starts the writers.
+/// Chooses the share group's settings and starts the writers.
 pub(super) fn start(stage: &Rc<Stage>) {
     let rules = Rules {
         lock_ms: LOCK_MS as i32,
@@ -65,7 +65,7 @@ pub(super) fn start(stage: &Rc<Stage>) {
             Isolation::Uncommitted
         },
         offset_reset: OffsetReset::Earliest,
-        dead_letter_topic: stage.percent(50).then(|| READ[1].to_owned()),
+        dead_letter_topic: stage.percent(50).then(|| SUBSCRIBED[1].to_owned()),
         copies_dead_letters: true,
         ..Rules::default()
     };
@@ -73,22 +73,22 @@ pub(super) fn start(stage: &Rc<Stage>) {
     queues.deliveries = Deliveries::new(&rules);
     stage.share_rules.replace(rules);
     for index in 0..QUEUE.1 {
-        queues.writing += 1;
+        queues.active_writers += 1;
         stage.spawn(None, writer::write(stage.clone(), index));
     }
 }
 
-/// Tells the ledger of the dead letters that were committed since the last call.
-pub(super) fn note_dead_letters(stage: &Stage) {
+/// Records the dead letters that were committed since the last call.
+pub(super) fn collect_dead_letters(stage: &Stage) {
     for batch in stage.dead_letters.take() {
         for letter in records_in(batch).expect("it was just made") {
             stage.count("dead letters");
-            stage.ledger.borrow_mut().queues.deliveries.post(&letter);
+            stage.ledger.borrow_mut().queues.deliveries.add_dead_letter(&letter);
         }
     }
 }
 
-/// The words of its members.
+/// The share group heartbeat protocol.
 pub(super) struct Share;
 
 impl Protocol for Share {
@@ -100,19 +100,20 @@ impl Protocol for Share {
         true
     }
 
-    fn set_to_work(&self, stage: &Rc<Stage>, member: &Rc<str>) {
+    fn spawn_tasks(&self, stage: &Rc<Stage>, member: &Rc<str>) {
         stage.spawn(None, worker::work(stage.clone(), member.clone()));
     }
 
-    fn wish(&self, stage: &Stage) -> Wish {
+    fn random_subscription(&self, stage: &Stage) -> Subscription {
         let mut topics = vec![QUEUE.0];
-        topics.extend(stage.percent(40).then_some(PASSING));
-        Wish { topics, manner: 0 }
+        topics.extend(stage.percent(40).then_some(TRANSIENT));
+        Subscription { topics, variant: 0 }
     }
 
-    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError> {
-        let names = |wish: &Wish| {
-            wish.topics
+    fn submit(&self, coordinator: &Coordinator, beat: &Heartbeat) -> Result<Answer, ResponseError> {
+        let names = |subscription: &Subscription| {
+            subscription
+                .topics
                 .iter()
                 .map(|it| StrBytes::from_static_str(it).into())
                 .collect()
@@ -121,14 +122,14 @@ impl Protocol for Share {
             .with_group_id(StrBytes::from_static_str(GROUP).into())
             .with_member_id(beat.member.to_string().into())
             .with_member_epoch(beat.epoch)
-            .with_subscribed_topic_names(beat.wish.as_ref().map(names));
+            .with_subscribed_topic_names(beat.subscription.as_ref().map(names));
         let checked = CheckedShareHeartbeat::new(&request, CLIENT).expect("it makes sense");
         coordinator.call_for(GROUP, |shard, token, now| {
             shard.share_group_heartbeat(token, &checked, now)
         })
     }
 
-    fn read(&self, response: Response) -> Result<Told, ResponseError> {
+    fn parse_response(&self, response: Response) -> Result<HeartbeatReply, ResponseError> {
         let Response::ShareGroupHeartbeat(response) = response else {
             unreachable!("a heartbeat is answered as one");
         };
@@ -139,7 +140,7 @@ impl Protocol for Share {
                 .flat_map(|topic| Unit::all(topic.topic_id, &topic.partitions, true))
                 .collect()
         });
-        Ok(Told {
+        Ok(HeartbeatReply {
             epoch: response.member_epoch,
             interval_ms: response.heartbeat_interval_ms,
             assigned,
@@ -154,22 +155,22 @@ impl Protocol for Share {
 }
 
 impl World {
-    /// The writers stop, and all that they have written has to be settled for a reason.
+    /// Stops the writers, then checks that every record was accepted or rejected, or reached the delivery limit.
     pub(super) fn drain_queues(&mut self, stage: &Rc<Stage>) -> Result<(), Broken> {
         stage.ledger.borrow_mut().queues.is_draining = true;
         self.wait_until("a queue hangs", |world| {
-            stage.ledger.borrow().queues.writing == 0 && (0..QUEUE.1).all(|index| world.is_drained(index))
+            stage.ledger.borrow().queues.active_writers == 0 && (0..QUEUE.1).all(|index| world.is_drained(index))
         })?;
-        for (_, partition) in self.sound_replicas() {
+        for (_, partition) in self.healthy_replicas() {
             if &*partition.topic == QUEUE.0 {
                 let deliveries = &stage.ledger.borrow().queues.deliveries;
-                deliveries.audit(partition.id.partition, &self.records_of(&partition))?;
+                deliveries.check_none_lost(partition.id.partition, &self.records_of(&partition))?;
             }
         }
         Ok(())
     }
 
-    /// Whether the coordinator has committed that the group is at a partition's end.
+    /// Whether the share coordinator's committed start offset has reached the end of the partition.
     fn is_drained(&self, index: i32) -> bool {
         let nodes = self.members.iter().filter_map(|member| member.coordinators.as_ref());
         let coordinators = nodes.filter_map(|it| it.shares.of_partition(0));
@@ -181,7 +182,7 @@ impl World {
         }
     }
 
-    /// All that a replica has of the records that the leader has not deleted.
+    /// The replica's committed records from the leader's log start offset on.
     fn records_of(&self, replica: &Partition) -> Vec<Record> {
         let leaders = self.leaders_of(QUEUE.0, replica.id.partition);
         let starts = leaders.iter().map(|(_, leader)| leader.start_offset());
@@ -199,7 +200,7 @@ impl World {
     }
 }
 
-fn place(index: i32) -> Place {
+fn queue_partition(index: i32) -> TopicPartition {
     (QUEUE.0.into(), index)
 }
 
@@ -211,7 +212,7 @@ fn key(partition: i32) -> Key {
     }
 }
 
-/// The records in some batches, without markers; `None` where one is damaged.
+/// Decodes the records of some batches, skipping control batches. Returns `None` if a batch is corrupt.
 fn records_in(mut bytes: Bytes) -> Option<Vec<Record>> {
     let mut all = Vec::new();
     while !bytes.is_empty() {

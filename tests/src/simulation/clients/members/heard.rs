@@ -1,9 +1,9 @@
-//! What the members hear, and what must be there after a start.
+//! Handles the group members' responses, and checks the groups after a restart.
 
 use super::*;
 
 impl World {
-    pub(crate) fn hear_members(&mut self) -> Result<(), Broken> {
+    pub(crate) fn poll_members(&mut self) -> Result<(), Broken> {
         for (offset, until, mut answer) in std::mem::take(&mut self.members.unused_commits) {
             match answer.try_recv() {
                 Ok(Response::OffsetCommit(response)) if response.topics[0].partitions[0].error_code == 0 => {
@@ -15,55 +15,55 @@ impl World {
             }
         }
         for which in 0..GROUPS {
-            self.hear_offsets_of(which)?;
+            self.poll_member_offsets(which)?;
             for index in 0..MEMBERS {
-                self.hear_member(which, index)?;
+                self.poll_member(which, index)?;
             }
         }
         Ok(())
     }
 
-    fn hear_offsets_of(&mut self, which: usize) -> Result<(), Broken> {
+    fn poll_member_offsets(&mut self, which: usize) -> Result<(), Broken> {
         let group = &mut self.members.groups[which];
         for (offset, mut answer) in std::mem::take(&mut group.commits) {
             match answer.try_recv() {
-                // Before or after a change that was asked for meanwhile: then nothing follows.
+                // If a member joined or left concurrently, the order is unknown and the commit gives no lower bound.
                 Ok(Response::OffsetCommit(response))
-                    if response.topics[0].partitions[0].error_code == 0 && !group.settled.is_empty() =>
+                    if response.topics[0].partitions[0].error_code == 0 && !group.stable_assignments.is_empty() =>
                 {
-                    group.in_use = group.in_use.max(offset);
+                    group.min_offset = group.min_offset.max(offset);
                 }
                 Err(TryRecvError::Empty) => group.commits.push((offset, answer)),
                 _ => {}
             }
         }
-        for (least, mut answer) in std::mem::take(&mut group.fetches) {
+        for (floor, mut answer) in std::mem::take(&mut group.fetches) {
             match answer.try_recv() {
                 Ok(Response::OffsetFetch(response)) if response.error_code == 0 => {
-                    let shown = response.topics[0].partitions[0].committed_offset;
+                    let found = response.topics[0].partitions[0].committed_offset;
                     self.report.checked(IN_USE);
-                    if which == 0 && shown.max(0) < least {
-                        return broken(IN_USE, format!("{} shows {shown} after {least}", name(which)));
+                    if which == 0 && found.max(0) < floor {
+                        return broken(IN_USE, format!("{} shows {found} after {floor}", name(which)));
                     }
                 }
-                Err(TryRecvError::Empty) => group.fetches.push((least, answer)),
+                Err(TryRecvError::Empty) => group.fetches.push((floor, answer)),
                 _ => {}
             }
         }
         Ok(())
     }
 
-    fn hear_member(&mut self, which: usize, index: usize) -> Result<(), Broken> {
+    fn poll_member(&mut self, which: usize, index: usize) -> Result<(), Broken> {
         let group = &mut self.members.groups[which];
         let member = &mut group.members[index];
-        match std::mem::take(&mut member.step) {
-            Step::Joining(mut answer) => match answer.try_recv() {
+        match std::mem::take(&mut member.phase) {
+            MemberPhase::Joining(mut answer) => match answer.try_recv() {
                 Ok(Response::JoinGroup(response)) => match ResponseError::try_from_code(response.error_code) {
                     None => {
                         let generation = response.generation_id;
                         member.id = response.member_id.to_string();
                         member.generation = generation;
-                        member.step = Step::Joined;
+                        member.phase = MemberPhase::Joined;
                         if !response.members.is_empty() {
                             let mut ids: Vec<String> = response
                                 .members
@@ -73,62 +73,64 @@ impl World {
                             ids.sort_by_key(|id| *id != member.id);
                             group.leader = Some((generation, ids));
                         }
-                        self.report.checked(FORWARD);
+                        self.report.checked(MONOTONIC);
                         let known = group.generation;
                         if which == 0 && generation < known {
-                            return broken(FORWARD, format!("{}: {generation} after {known}", name(which)));
+                            return broken(MONOTONIC, format!("{}: {generation} after {known}", name(which)));
                         }
                     }
                     Some(ResponseError::MemberIdRequired) => member.id = response.member_id.to_string(),
                     Some(ResponseError::UnknownMemberId | ResponseError::FencedInstanceId) => member.id.clear(),
                     Some(_) => {}
                 },
-                Err(TryRecvError::Empty) => member.step = Step::Joining(answer),
+                Err(TryRecvError::Empty) => member.phase = MemberPhase::Joining(answer),
                 _ => {}
             },
-            Step::Syncing(mut answer) => match answer.try_recv() {
+            MemberPhase::Syncing(mut answer) => match answer.try_recv() {
                 Ok(Response::SyncGroup(response)) => match ResponseError::try_from_code(response.error_code) {
                     None => {
-                        member.step = Step::In;
+                        member.phase = MemberPhase::Stable;
                         self.report.outcome("SyncGroups answered");
                         group.generation = group.generation.max(member.generation);
                         let (id, generation) = (member.id.clone(), member.generation);
-                        // Somebody may have asked for a change since; then others are not at rest.
-                        let rests = |member: &Member| {
-                            matches!(member.step, Step::In | Step::Joined | Step::Syncing(_))
-                                && member.generation == generation
+                        // The group is not stable if another member has joined or left in the meantime.
+                        let is_stable = |member: &Member| {
+                            matches!(
+                                member.phase,
+                                MemberPhase::Stable | MemberPhase::Joined | MemberPhase::Syncing(_)
+                            ) && member.generation == generation
                         };
-                        if group.members.iter().all(rests) {
-                            group.settled.insert(id, response.assignment);
+                        if group.members.iter().all(is_stable) {
+                            group.stable_assignments.insert(id, response.assignment);
                         }
                     }
                     Some(ResponseError::RebalanceInProgress) => {}
                     Some(ResponseError::CoordinatorLoadInProgress | ResponseError::NotCoordinator) => {
-                        member.step = Step::Joined;
+                        member.phase = MemberPhase::Joined;
                     }
                     Some(_) => member.id.clear(),
                 },
-                Err(TryRecvError::Empty) => member.step = Step::Syncing(answer),
-                _ => member.step = Step::Joined,
+                Err(TryRecvError::Empty) => member.phase = MemberPhase::Syncing(answer),
+                _ => member.phase = MemberPhase::Joined,
             },
-            Step::Leaving(mut answer) => match answer.try_recv() {
-                Err(TryRecvError::Empty) => member.step = Step::Leaving(answer),
+            MemberPhase::Leaving(mut answer) => match answer.try_recv() {
+                Err(TryRecvError::Empty) => member.phase = MemberPhase::Leaving(answer),
                 left => {
                     if left.is_ok() {
                         member.id.clear();
                     }
-                    group.may_be_gone();
+                    group.allow_generation_reset();
                 }
             },
-            step => member.step = step,
+            step => member.phase = step,
         }
         Ok(())
     }
 
-    /// After a start: the groups that were at rest are as they were.
+    /// Checks that stable groups are unchanged after a restart.
     pub(crate) fn check_members_after_start(&mut self) -> Result<(), Broken> {
         for which in 0..GROUPS {
-            let settled = self.members.groups[which].settled.clone();
+            let settled = self.members.groups[which].stable_assignments.clone();
             let Some(running) = self.running.as_ref().filter(|_| !settled.is_empty()) else {
                 continue;
             };
@@ -138,7 +140,7 @@ impl World {
             let Ok(described) = coordinator.read(|shard| shard.describe_groups(&[group_id(&name(which))], 5)) else {
                 continue;
             };
-            self.report.checked(KEPT);
+            self.report.checked(DURABLE);
             let state = described[0].group_state.to_string();
             let found: BTreeMap<String, Bytes> = described[0]
                 .members
@@ -146,24 +148,24 @@ impl World {
                 .map(|member| (member.member_id.to_string(), member.member_assignment.clone()))
                 .collect();
             let is_there = |(id, assignment): (&String, &Bytes)| found.get(id) == Some(assignment);
-            // The sessions of the other group may have ended before.
+            // Only the first group is checked, because the second group's sessions may have expired.
             if which == 0 && (state != "Stable" || !settled.iter().all(is_there)) {
                 return broken(
-                    KEPT,
+                    DURABLE,
                     format!("{} is {state} with {found:?}, it was {settled:?}", name(which)),
                 );
             }
             let generation = self.members.groups[which].generation;
             for index in 0..MEMBERS {
                 let member = &self.members.groups[which].members[index];
-                let (id, is_in) = (member.id.clone(), matches!(member.step, Step::In));
+                let (id, is_in) = (member.id.clone(), matches!(member.phase, MemberPhase::Stable));
                 if which != 0 || !is_in || !settled.contains_key(&id) || member.generation != generation {
                     continue;
                 }
                 match self.heartbeat_result(which, index, &id, generation) {
                     Some(0) | None => {}
                     Some(error) => {
-                        return broken(KEPT, format!("{id} of generation {generation} is answered {error}"));
+                        return broken(DURABLE, format!("{id} of generation {generation} is answered {error}"));
                     }
                 }
             }
