@@ -1,4 +1,4 @@
--- Runs before each script, in a fresh state: removes access to the host, and limits functions that could run forever.
+-- Runs before each script, in its own state: takes away what reaches outside, and guards what could run without end.
 local host = ...
 local call, check, probe = host.call, host.check, host.probe
 local error, type, select, tonumber, tostring, raw_pcall, raw_unpack = error, type, select, tonumber, tostring, pcall, unpack
@@ -8,7 +8,7 @@ local find, rep, insert, floor = string.find, string.rep, table.insert, math.flo
 dofile, loadfile, load, loadstring, print, newproxy, coroutine, getfenv, setfenv, collectgarbage = nil
 string.dump, string.gfind, table.foreach, table.foreachi = nil
 
--- A script cannot catch the error that aborts it.
+-- A script that has to end cannot catch that.
 local function caught(ok, first, ...)
   if not ok then
     check()
@@ -44,12 +44,12 @@ function table.remove(list, ...)
   near(#list)
   return remove(list, ...)
 end
--- The deadline is checked only between Lua instructions, so callbacks that C calls repeatedly must be Lua functions.
+-- The clock is looked at only while Lua's instructions run: so what C calls again and again is a function of Lua.
 function table.sort(list, is_before)
   near(#list)
   return sort(list, is_before and function(one, other) return is_before(one, other) end or function(one, other) return one < other end)
 end
--- These functions can take a second each, and many calls fit between two deadline checks.
+-- These can take a second, and many calls fit between two looks at the clock.
 local concat = table.concat
 function table.concat(...)
   check()
@@ -72,7 +72,7 @@ for _, name in ipairs({ "match", "gmatch", "gsub" }) do
     return search(text, pattern, ...)
   end
 end
--- Each nested gsub uses a lot of native stack while its callback runs.
+-- Each gsub takes much of the thread's stack while its function runs.
 local gsub, depth = string.gsub, 0
 local function left(ok, first, ...)
   depth = depth - 1
@@ -82,7 +82,7 @@ end
 local function bounded(text, pattern, with, most)
   if type(with) == "table" then return function(name) return with[name] end end
   if type(with) == "function" then return function(...) return with(...) end end
-  -- The replacement is scanned for each match, and escapes the memory limit if it refers to empty captures.
+  -- It is gone through for each match, and takes no memory where it names empty captures.
   if type(with) == "string" and #with > 16 and #with * select(2, gsub(text, pattern, "", most)) > 2 * host.most_memory then
     error("not enough memory", 3)
   end
@@ -94,7 +94,7 @@ function string.gsub(text, pattern, with, most)
   depth = depth + 1
   return left(raw_pcall(gsub, text, pattern, with, most))
 end
--- C's random state is shared by the whole process. As in Redis 7, a script gets new numbers on each run unless it sets a seed.
+-- Those of C have one state for the whole process. As in Redis 7, a script gets new numbers on each run unless it sets a seed.
 -- The generator is rand48, as in Redis. Its state is kept in halves of 24 bits, so that all products are exact.
 local high_bits, low_bits
 function math.randomseed(number)
