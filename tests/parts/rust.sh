@@ -132,12 +132,12 @@ part_durability() {
     cargo_test --quiet --no-run --test crash
     simulate_seeds "$first_combined" "${WEIR_CLUSTER_SEEDS:-20000}" &
     simulation=$!
-    start_crashes WEIR_POWER_CUTS 2000 power_cuts::a_power_cut_leaves_what_was_acknowledged
-    start_crashes WEIR_CLUSTER_POWER_CUTS 200 cluster_power_cuts::a_power_cut_of_all_brokers_leaves_what_was_acknowledged
+    start_crashes WEIR_POWER_CUTS 2000 power_cuts::acknowledged_records_survive_power_cuts
+    start_crashes WEIR_CLUSTER_POWER_CUTS 200 cluster_power_cuts::acknowledged_records_survive_cluster_power_cuts
     wait_for_all "${jobs[@]}" || status=1
     # Afterwards, because a broker that is short of CPU does little before it is killed.
     jobs=("$simulation")
-    start_crashes WEIR_KILLS 500 kills::a_killed_broker_keeps_what_it_acknowledged
+    start_crashes WEIR_KILLS 500 kills::acknowledged_records_survive_kills
     wait_for_all "${jobs[@]}" || status=1
     return "$status"
 }

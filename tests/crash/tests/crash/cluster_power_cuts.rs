@@ -34,7 +34,7 @@ const CUTS_PER_RECORDING: u32 = 25;
 const PROBE_WRITER: payload::WriterId = u32::MAX;
 
 #[test]
-fn a_power_cut_of_all_brokers_leaves_what_was_acknowledged() {
+fn acknowledged_records_survive_cluster_power_cuts() {
     let (cuts, seed, mut stats) = (cuts(), seed(), Stats::default());
     for done in (0..cuts).step_by(CUTS_PER_RECORDING as usize) {
         let rig = Rig::new(seed.wrapping_add(done.into()), "", &[]);

@@ -26,7 +26,7 @@ const STARTUP_KILL_PROBABILITY: f64 = 0.25;
 const RING_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
-fn a_killed_broker_keeps_what_it_acknowledged() {
+fn acknowledged_records_survive_kills() {
     let kills: u64 = from_env("WEIR_KILLS", 20);
     let seed: u64 = from_env("WEIR_CRASH_SEED", rand::random());
     print_status(&format!("kills: WEIR_CRASH_SEED={seed}"));

@@ -46,7 +46,7 @@ enum SyncMode {
 }
 
 #[test]
-fn a_power_cut_leaves_what_was_acknowledged() {
+fn acknowledged_records_survive_power_cuts() {
     run_until_loss_seen(SyncMode::Durable, from_env("WEIR_POWER_CUTS", 20), |stats| {
         stats.ring.assert_used_in_recovery();
         stats.kept_records > 0 && stats.kept_commits_and_topics > 0 && stats.lost_writes > 0
