@@ -72,7 +72,7 @@ func ownTemporaryFolder() (string, error) {
 	folder := filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid()))
 	// It may be there.
 	_ = os.Mkdir(folder, 0o700)
-	info, err := os.Stat(folder)
+	info, err := os.Lstat(folder)
 	if err != nil {
 		return "", err
 	}

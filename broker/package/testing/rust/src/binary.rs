@@ -80,7 +80,7 @@ mod carried {
         let folder = env::temp_dir().join(format!("weir-{user}"));
         // The directory may already exist.
         let _ = DirBuilder::new().mode(0o700).create(&folder);
-        let about = metadata(&folder)?;
+        let about = folder.symlink_metadata()?;
         if about.uid() != user || about.mode() & 0o022 != 0 {
             let text = format!("{} belongs to another user", folder.display());
             return Err(io::Error::other(text));

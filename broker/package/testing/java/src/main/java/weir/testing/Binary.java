@@ -6,6 +6,7 @@ import java.io.InputStream;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
+import java.nio.file.LinkOption;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
 import java.nio.file.attribute.PosixFilePermissions;
@@ -95,7 +96,7 @@ final class Binary {
         if (!Files.isDirectory(folder)) {
             Files.createDirectory(folder, PosixFilePermissions.asFileAttribute(PosixFilePermissions.fromString("rwx------")));
         }
-        boolean isOwn = user.equals(Files.getAttribute(folder, "unix:uid"));
+        boolean isOwn = user.equals(Files.getAttribute(folder, "unix:uid", LinkOption.NOFOLLOW_LINKS));
         if (!isOwn || PosixFilePermissions.toString(Files.getPosixFilePermissions(folder)).matches("....w....|.......w.")) {
             throw new IOException(folder + " belongs to another user");
         }
