@@ -48,7 +48,8 @@ impl Options {
                 "--keys" => options.keys = value.parse()?,
                 "--rounds" => options.rounds = value.parse()?,
                 "--engines" => options.engines = value.split(',').map(str::to_owned).collect(),
-                "--dir" => options.dir = value.into(),
+                // The run deletes `dir` at the end, so it must not be the user's directory itself.
+                "--dir" => options.dir = PathBuf::from(value).join("weir-bench-embedded"),
                 _ => return Err(HELP.into()),
             }
         }
@@ -95,21 +96,21 @@ impl Served {
         self.ask = None;
         match self.child.wait()?.success() {
             true => Ok(()),
-            false => Err("an engine did not end well".into()),
+            false => Err("an engine exited with an error".into()),
         }
     }
 }
 
 /// The rows of the result table: each benchmark's name and title.
 const ROWS: [(&str, &str); 8] = [
-    ("get", "gets, million a second"),
-    ("many", "gets of 64 at once, million a second"),
+    ("get", "gets, million/s"),
+    ("many", "gets in batches of 64, million/s"),
     ("open", "open and read a row, seconds"),
-    ("memory", "memory a key after that, bytes"),
-    ("put", "puts in batches of 10,000, thousand a second"),
-    ("plain", "inserts without an index, thousand a second"),
-    ("indexed", "inserts with two indexes, thousand a second"),
-    ("search", "searches of 100 rows by an index, a second"),
+    ("memory", "memory per key after opening, bytes"),
+    ("put", "puts in batches of 10,000, thousand/s"),
+    ("plain", "inserts without an index, thousand/s"),
+    ("indexed", "inserts with two indexes, thousand/s"),
+    ("search", "index searches of 100 rows, per second"),
 ];
 
 fn main() -> Result<()> {
