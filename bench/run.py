@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Measures Weir beside Apache Kafka, and beside a bare server: what the machine charges any broker. See README.md."""
+"""Benchmarks Weir against Apache Kafka and a minimal server (the floor),
+or runs one of the scenarios below. See bench/README.md."""
 
 import argparse
 import math
@@ -7,7 +8,7 @@ import signal
 import sys
 from pathlib import Path
 
-from runner import beside, cluster_rows, headlines, install, machine, paths, publish, published, reached, reference, rows, table
+from runner import beside, cluster_rows, headlines, install, machine, paths, publish, published, reached, reference, rows, scenarios, table
 from runner.choice import MEDIA, Choice, groups
 from runner.results import Results
 from runner.row import EVERY, OPTIONAL, OTHER, Group
@@ -21,6 +22,11 @@ ALONE_SECONDS = 1.5
 
 
 def main() -> int:
+    if len(sys.argv) > 1 and not sys.argv[1].startswith("-"):
+        if sys.argv[1] not in scenarios.SUMMARIES:
+            print(f"error: unknown scenario `{sys.argv[1]}`\n\n{scenarios.listing()}", file=sys.stderr)
+            return 2
+        scenarios.execute(sys.argv[1], sys.argv[2:])
     options = _options()
     # An ended runner unwinds, so that servers stop and directories go.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -49,7 +55,7 @@ def _run(options: argparse.Namespace) -> int:
                     options.minutes * 60)
     chosen = {name for group in choice.groups for row, name in choice.pairs(group, 0)}
     if not chosen:
-        raise Failure("no row has these servers")
+        raise Failure("none of the selected rows runs on these servers")
     will_report = not (options.only or options.headline or options.quick or options.is_trial or options.for_cluster)
     if will_report:
         publish.warn_of_changes()
@@ -97,65 +103,65 @@ def _groups(options: argparse.Namespace) -> list[Group]:
     names = {group.name for group in options.groups} | {group.id(row) for group in options.groups for row in group.rows}
     unknown = [word for word in wanted if word not in names]
     if unknown:
-        raise Failure(f"there is no group or row {', '.join(unknown)}; --list names them")
+        raise Failure(f"unknown group or row {', '.join(unknown)}; see --list")
     return groups(lambda group, row: group.name in wanted or group.id(row) in wanted if wanted
                   else row.is_quick or not options.quick, options.groups)
 
 
 def _options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="a look in less than two minutes: few rows, one round")
+    parser = argparse.ArgumentParser(prog="bench/run.py", usage="%(prog)s [OPTIONS]\n       %(prog)s SCENARIO [ARGS]", description=__doc__,
+                                     epilog=scenarios.listing(), formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--quick", action="store_true", help="run one round of a few rows, in under two minutes")
     parser.add_argument("--headline", action="store_true",
-                        help="Kafka's perf tools on the disk, like with like: what RESULTS.md begins with; --cluster for three brokers")
+                        help="run the first table of RESULTS.md (Kafka's perf tools on disk); add --cluster for three brokers")
     parser.add_argument("--published", action="store_true",
-                        help="the rows that RESULTS.md is published with, or with --cluster those of CLUSTER.md")
-    parser.add_argument("--cluster", action="store_true", help="three brokers of each kind; writes CLUSTER.md, and its part of the headline in RESULTS.md")
+                        help="run the rows published in RESULTS.md, or with --cluster in CLUSTER.md")
+    parser.add_argument("--cluster", action="store_true", help="run three-broker clusters; writes CLUSTER.md and the cluster rows of RESULTS.md")
     parser.add_argument("--alone", type=Path, metavar="BINARY",
-                        help="one broker beside this earlier build, in about two minutes; adds that to CLUSTER.md")
+                        help="compare a standalone broker with this earlier build, in about two minutes; adds the result to CLUSTER.md")
     parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"),
-                        help="run these, and build nothing (a trial, unless --commit says what they are)")
+                        help="use these binaries instead of building (a trial run, unless --commit is given)")
     parser.add_argument("--commit", default="", help="the commit that --binaries were built from")
     parser.add_argument("--minutes", type=float, default=math.inf,
-                        help="leave out rounds after the first where the run would take longer")
+                        help="time budget; rounds after the first are skipped to meet it")
     parser.add_argument("--only", default="", metavar="GROUP[,GROUP/ROW]",
-                        help="these groups or rows; --list names them")
+                        help="run only these groups or rows; see --list")
     parser.add_argument("--servers", default="", metavar="NAME[,NAME]",
-                        help=f"of {', '.join(EVERY)} (default all of these), and {', '.join(OPTIONAL)} (built on demand; a trial)")
+                        help=f"servers to measure: {', '.join(EVERY)} (default: all of these), and {', '.join(OPTIONAL)} (built on demand; a trial run)")
     parser.add_argument("--other", type=Path, metavar="BINARY",
-                        help="another build of Weir, measured beside this one wherever Weir is: what did a change cost? "
-                             "(a trial, as with --rounds)")
-    parser.add_argument("--rounds", type=int, help=f"rounds (default {ROUNDS})")
+                        help="also measure this Weir build in every row, and report regressions against it (a trial run)")
+    parser.add_argument("--rounds", type=int, help=f"number of rounds (default {ROUNDS})")
     parser.add_argument("--seconds", type=float,
-                        help=f"how long each native load is measured; other loads and warm-ups scale with it "
+                        help=f"measured duration of each native load; other loads and warm-ups scale with it "
                              f"(default {SECONDS:g}; {published.SECONDS:g} with --published and --headline)")
     parser.add_argument("--out", type=Path,
-                        help="where measurements are saved (default target/bench/results; runs with other rounds or "
-                             "seconds: target/bench/trial; --quick: target/bench/quick)")
+                        help="results directory (default target/bench/results; trial runs, such as with --rounds or "
+                             "--seconds: target/bench/trial; --quick: target/bench/quick)")
     parser.add_argument("--report", action="store_true",
-                        help="only write RESULTS.md and charts, or with --cluster CLUSTER.md, from saved measurements")
-    parser.add_argument("--no-build", dest="build", action="store_false", help="run the binaries that are there")
-    parser.add_argument("--list", action="store_true", help="name groups and rows, and end")
+                        help="only regenerate RESULTS.md and charts, or with --cluster CLUSTER.md, from saved measurements")
+    parser.add_argument("--no-build", dest="build", action="store_false", help="use the existing binaries")
+    parser.add_argument("--list", action="store_true", help="list groups and rows, then exit")
     options = parser.parse_args()
     if options.published and (options.only or options.quick or options.report):
-        parser.error("--published names rows by itself: leave out --only, --quick and --report")
+        parser.error("--published selects its own rows and conflicts with --only, --quick and --report")
     if options.headline and (options.published or options.only or options.report or options.alone):
-        parser.error("--headline names rows by itself: leave out --published, --only, --report and --alone")
+        parser.error("--headline selects its own rows and conflicts with --published, --only, --report and --alone")
     if options.alone and (options.cluster or options.published or options.other):
-        parser.error("--alone does not go with --cluster, --published or --other")
+        parser.error("--alone cannot be combined with --cluster, --published or --other")
     if options.commit and not options.binaries:
-        parser.error("--commit says what --binaries were built from: name them")
+        parser.error("--commit requires --binaries")
     if options.binaries:
         if missing := [str(binary) for binary in options.binaries if not binary.is_file()]:
-            parser.error(f"there is no {', '.join(missing)}")
+            parser.error(f"no such file: {', '.join(missing)}")
         Weir.binary, paths.LOAD = (binary.resolve() for binary in options.binaries)
         options.build = False
     options.for_cluster = bool(options.cluster or options.alone)
     servers = tuple(name for name in options.servers.split(",") if name)
     if unknown := [name for name in servers if name not in EVERY + OPTIONAL]:
-        parser.error(f"there is no server {', '.join(unknown)}; there are {', '.join(EVERY + OPTIONAL)}")
+        parser.error(f"unknown server {', '.join(unknown)}; choose from {', '.join(EVERY + OPTIONAL)}")
     has_optional = any(name in OPTIONAL for name in servers)
     if has_optional and options.for_cluster:
-        parser.error("Nisshi does not run with --cluster or --alone: leave it out of --servers")
+        parser.error("Nisshi does not run with --cluster or --alone: remove it from --servers")
     options.groups = cluster_rows.GROUPS if options.cluster else (cluster_rows.ALONE,) if options.alone else rows.GROUPS
     options.is_trial = (options.rounds is not None or options.seconds is not None or options.other is not None
                         or bool(options.binaries and not options.commit) or has_optional)
@@ -169,7 +175,7 @@ def _options() -> argparse.Namespace:
     options.servers = servers or default
     if options.other:
         if not options.other.is_file():
-            parser.error(f"there is no {options.other}")
+            parser.error(f"no such file: {options.other}")
         WeirOther.binary = options.other.resolve()
         options.servers = tuple(dict.fromkeys((*options.servers, "weir", OTHER)))
     return options

@@ -19,7 +19,7 @@ from harness.process import Failure
 # Deleted topics go after a second. A measurement starts when at most this much of them is left.
 KEPT = 500 * 10**6
 ROOM_SECONDS = 30
-# Less is no measurement.
+# Less is not a valid measurement.
 LEAST = 200 * 10**6
 # Servers are quiet when together they use less than so many cores; that is waited for so long.
 QUIET_CORES = 0.25
@@ -109,7 +109,7 @@ class Arena:
         """A server that has died under a load comes back for the next ones."""
         for name, server in list(self.servers.items()):
             if not is_running(server):
-                say(f"{name} ended by itself; it is started again")
+                say(f"{name} exited unexpectedly; restarting it")
                 server.kill()
                 server.start()
 
@@ -127,5 +127,5 @@ class Arena:
         found = min(media.MAX_MEASURED, self.medium.room() * media.MAX_MEASURED // media.MAX_DATA)
         if found < LEAST:
             room = f"{max(self.medium.room(), 0) / media.GB:.1f} GB"
-            raise Failure(f"there is too little room on the {self.medium.name}: {room}")
+            raise Failure(f"not enough free space on the {self.medium.name}: {room}")
         return found // len(NODES) if self.is_cluster else found

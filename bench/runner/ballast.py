@@ -52,7 +52,7 @@ class Ballast:
         end = time.monotonic() + FILL_SECONDS
         while machine.memory("MemFree") > self._most_free:
             if self._load.ended():
-                raise Failure(f"{self._load.name} ended in the middle of the run")
+                raise Failure(f"{self._load.name} exited during the run")
             if time.monotonic() > end:
                 raise Failure(f"{self._load.name} has not taken the free memory within {FILL_SECONDS} s")
             time.sleep(0.02)

@@ -27,7 +27,7 @@ def regressions(groups: list[Group], summary: Summary) -> str:
     verdict = f"More than 5 % worse than the other build: {len(worse)} of {table.count(len(compared), 'row')}."
     if not worse:
         return verdict
-    return "\n\n".join([verdict, table.render(["row", "figure", "this build / the other"], lines),
+    return "\n\n".join([verdict, table.render(["row", "metric", "this build / other build"], lines),
                         f"Noise can exceed 5 %. To check, measure only these rows again: --rounds 10 --only {','.join(worse)}"])
 
 
@@ -44,5 +44,5 @@ def ratios(group: Group, summary: Summary) -> str:
         lines.append([row.name, *(f"{own / other:.2f}" if own and other else "" for own, other in pairs.values())])
     if not lines:
         return ""
-    header = ["this build / the other", *(table.title(column) for column in group.columns)]
+    header = ["this build / other build", *(table.title(column) for column in group.columns)]
     return table.render(header, lines, left=1)

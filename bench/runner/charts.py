@@ -46,7 +46,7 @@ def save(drawn: list[Drawing], directory: Path) -> None:
 def _growth(summary: Summary, group: Group, metric: str) -> Drawing:
     measured = [row for row in group.rows if group.id(row) in summary.rows()]
     series = {server: [summary.median(group.id(row), server, metric) for row in measured] for server in COLOURS}
-    title = f"Over {group.name}"
+    title = f"Scaling with {group.name}"
     svg = _lines(series, [f"{int(row.name):,}" for row in measured], title, METRICS[metric].title)
     return Drawing(group.name, f"{group.name}-{metric}.svg", f"{title}, {METRICS[metric].title}", svg)
 

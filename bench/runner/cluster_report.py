@@ -7,43 +7,44 @@ from .row import OTHER, Group
 from .rows import CACHING
 from .summary import Summary
 
-SETUP = """Three brokers of Apache Kafka {kafka} and three of Weir {weir}, on one machine with {cores} cores that they share with
-the load. Topics have three replicas and `min.insync.replicas=2`, and producers ask for acks=all. Kafka
-answers when all replicas in sync have a batch in the page cache; Weir when a majority has synced it. In the groups on the disk the
-three brokers share one disk; in the others the data is on a tmpfs. There is no network in these figures: they say what replication
-costs in CPU and syncs, not what three machines do."""
+SETUP = """Three Apache Kafka {kafka} brokers and three Weir {weir} brokers run on one machine and share its {cores} cores with
+the load generator. Topics have three replicas and `min.insync.replicas=2`, and producers use acks=all. Kafka acknowledges a batch
+once all in-sync replicas have it in the page cache, and Weir once a majority has synced it. In the on-disk groups the three brokers
+share one disk; the other groups use tmpfs. No real network is involved, so the results show the CPU and sync cost of replication,
+not the performance of three machines."""
 
 METHODS = {
-    "disk-warm": """Records of 1 KB to six partitions, as fast as the tool sends with its defaults, from one JVM that is kept for all
+    "disk-warm": """Records of 1 KB to six partitions, unthrottled, with the tool's defaults, from one JVM that is reused for all
         runs. Each run is sized by that cluster's previous rate. Synced Kafka has the topic setting `flush.messages=1`, and unsynced
         Weir `write.caching=true`.""",
-    "disk-perf": """Records of 100 B and 1 KB to six partitions, as fast as the tool sends with its defaults. Its JVM starts cold each
-        time, and takes its share of the cores. The last column is bytes written to the device for each byte that a replica
+    "disk-perf": """Records of 100 B and 1 KB to six partitions, unthrottled, with the tool's defaults. Its JVM starts cold each
+        time, and competes for the cores. The last column is bytes written to the device for each byte that a replica
         received, including what was still in the page cache when the load ended.""",
-    "produce": """Six partitions, each request to its leader. `16k` and `1m` are batches of 16 KB and 1 MB of records of 1 KB, on six
-        connections with eight and two requests in flight on each; `one-64x1` is one record of 100 B a request on 64 connections.
-        The last column is what the broker with the least data had when the load ended, of what the one with the most had.""",
-    "tenth": """Batches of 16 KB at a tenth of Kafka's rate in `produce/16k`, the same rate for all. Latencies count from when a
-        request was due.""",
+    "produce": """Six partitions, with each request sent to the partition's leader. `16k` and `1m` are batches of 16 KB and 1 MB of records of 1 KB, on six
+        connections with eight and two requests in flight on each; `one-64x1` is one record of 100 B per request on 64 connections.
+        The last column is the smallest broker's data size as a percentage of the largest's when the load ended.""",
+    "tenth": """Batches of 16 KB at a tenth of Kafka's rate in `produce/16k`, the same for all servers. Latency is measured from each
+        request's scheduled send time.""",
     "perf": "The loads of `disk-perf`, with the data on a tmpfs.",
     "catch-up": """A partition with two replicas, filled with batches of 256 KB, is given a third by AlterPartitionReassignments. The
-        time runs from that request until Metadata names the replica as in sync. Another topic on the same brokers takes 500 records
-        of 1 KB a second: its p99 during that time stands beside the one just before.""",
-    "failover": """The broker that leads the first of six partitions gets SIGKILL with requests in flight. The time runs until each
-        partition has answered a new record. The client is `weir-bench`, which asks for the leaders and tries again every 100 ms;
-        clients whose backoff grows may take longer. Brokers have their default timeouts. The killed one is back and in sync before
-        the next kill. Of fewer than 100 kills the p99 is the slowest.""",
-    "idle": """One topic of 3,000 empty partitions, from three seconds after all replicas are in sync, on the brokers that served the
-        rows above. CPU, in percent of one core, and memory are those of the broker that uses most.""",
-    "alone": """What the cluster's code costs a broker without peers: four partitions of one replica, acks=all. *Weir, other* is
+        time runs from that request until Metadata reports the replica as in sync. Another topic on the same brokers receives 500 records
+        of 1 KB per second; its p99 during the catch-up is compared with its p99 just before.""",
+    "failover": """The broker that leads the first of six partitions gets SIGKILL with requests in flight. Failover ends when every
+        partition has acknowledged a new record. The client is `weir-bench`, which refreshes metadata and retries every 100 ms;
+        clients with exponential backoff may take longer. Brokers use their default timeouts. The killed broker is restarted and in
+        sync before the next kill. With fewer than 100 kills, the p99 equals the maximum.""",
+    "idle": """One topic of 3,000 empty partitions, measured from three seconds after all replicas are in sync, on the brokers that served the
+        rows above. CPU, in percent of one core, and memory are the maximum over the brokers.""",
+    "alone": """The overhead of the cluster code on a standalone broker: four partitions of one replica, acks=all. *Weir, other* is
         `{other}`. A difference of a tenth counts as noise.""",
 }
 
-METHOD = """The clusters run at the same time and take turns under the same load, in an order that is reversed each round. All figures
-of a row are of one run. Kafka has the flags of its start script, each node is broker and controller, and it is warmed for one to two
-minutes on each medium that has a load, and on the disk by 30 discarded runs of ProducerPerformance; its rates may still be rising then, which favours Weir. Figures are medians over the rounds, with the lowest and the highest beside the rate. Unless said otherwise, CPU (user and
-system) and memory (RssAnon) are sums over the brokers; MB are 10⁶ bytes of values, counted once. [README.md](README.md#a-cluster)
-says how to repeat it."""
+METHOD = """The clusters stay up together and run the same load one at a time, in an order that is reversed each round. All figures
+in a row come from one run. Kafka uses the JVM flags of its start script, and each node is both broker and controller. It is warmed up
+for one to two minutes on each storage medium that has a load, and on disk by 30 discarded runs of ProducerPerformance. Its throughput
+may still be rising after that, which favours Weir. Figures are medians over the rounds; rates also show the minimum and maximum. Unless
+noted, CPU (user and system) and memory (RssAnon) are sums over the brokers. A MB is 10⁶ bytes of record values, not counting
+replication. [README.md](README.md#clusters) explains how to reproduce the results."""
 
 
 def newest(results: list[Result]) -> list[Result]:
@@ -57,9 +58,9 @@ def text(results: list[Result], machine: dict[str, str], is_in_headline: bool = 
     """The report on what `newest` has taken."""
     summary = Summary(results)
     setup = SETUP.format(kafka=machine.get("Apache Kafka", ""), weir=machine.get("Weir", ""), cores=machine.get("cores", "?"))
-    parts = ["# A cluster of Weir beside one of Apache Kafka", report.filled(setup), "## Targets", targets(summary),
+    parts = ["# Weir compared with Apache Kafka: three brokers", report.filled(setup), "## Targets", targets(summary),
              *(_group(group, results, summary, machine, is_in_headline) for group in (*GROUPS, ALONE)),
-             "## How it was measured", report.filled(METHOD), method.circumstances(results, summary, machine, (*GROUPS, ALONE))]
+             "## Method", report.filled(METHOD), method.circumstances(results, summary, machine, (*GROUPS, ALONE))]
     return "\n\n".join(filter(None, parts)) + "\n"
 
 
@@ -78,7 +79,7 @@ def targets(summary: Summary) -> str:
             for (wanted, metric), verdicts in found.items():
                 beside = summary.median(id_, OTHER if group is ALONE else "kafka", metric)
                 lines.append([id_, wanted, metrics.show(metric, beside), verdicts["weir"], verdicts.get(CACHING, "")])
-    header = ["row", "to reach", "Kafka, or the other", "Weir"]
+    header = ["row", "target", "Kafka or other build", "Weir"]
     if any(summary.has(row, CACHING) for row in summary.rows()):
         header.append("Weir, caching")
     return table.render(header, [line[:len(header)] for line in lines])
@@ -92,6 +93,6 @@ def _group(group: Group, results: list[Result], summary: Summary, machine: dict[
     is_elsewhere = is_in_headline and any(row == own[0].row for row, _ in headlines.shown(summary))
     figures = "See the first table of [RESULTS.md](RESULTS.md)." if is_elsewhere else table.group(group, summary, {})
     refused = [f"- `{result.row}`, {table.SERVERS[result.server]}, round {result.round}: {result.load['errors']:,} requests "
-               f"were refused, the last with error {result.load['error_code']}" for result in own if result.load.get("errors")]
+               f"were rejected, the last with error {result.load['error_code']}" for result in own if result.load.get("errors")]
     return "\n\n".join(filter(None, [f"## {group.title}", report.filled(f"{how} Commit `{own[0].commit}`, {report.rounds(group, summary)}:"),
                                      figures, "\n".join(refused)]))

@@ -37,9 +37,9 @@ def _alone(shape: str, rate: str) -> Row:
 ON_DISK = (at_least("records_per_s", 1.5, KAFKA), at_most("cpu_s_per_gb", 0.25, KAFKA))
 
 GROUPS = (
-    Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on the disk", "disk",
+    Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on disk", "disk",
           (warm_produce("1k-rf3", (*BROKERS, *HOSTS), ON_DISK, extra_seconds=15),), LOAD_ON_DISK),
-    Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on the disk", "disk", _perf(*ON_DISK), LOAD_ON_DISK),
+    Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on disk", "disk", _perf(*ON_DISK), LOAD_ON_DISK),
     Group("produce", "Produce, native load", "tmpfs", (
         _produce("16k", BATCHES, 5),
         _produce("1m", SHAPES["1m"] | {"connections": PARTITIONS}, 3),
@@ -48,11 +48,11 @@ GROUPS = (
         _row("16k", "tenth", BATCHES | {"of": "produce/16k", "expected": 2000}, at_most("p99_ms", 1 / 3, KAFKA),
              rate="requests_per_s", times=1.5, extra_seconds=0.5),), ("rate", "p50_ms", "p99_ms", "max_ms", "cpu")),
     Group("perf", "Kafka's ProducerPerformance, in memory", "tmpfs", _perf(at_least("records_per_s", 1.5, KAFKA))),
-    Group("catch-up", "An empty replica catches up", "tmpfs", (
+    Group("catch-up", "Catch-up of an empty replica", "tmpfs", (
         _row("1.3gb", "catch_up", BATCHES | {"batch_bytes": 0, "rate": 500, "bytes": 13 * 10**8},
              at_least("copied_mb_per_s", plus=300), at_most("p99_over_alone", plus=2), extra_seconds=8, max_rounds=2),),
           ("copied_mb_per_s", "alone_p99_ms", "p99_ms", "p99_over_alone")),
-    Group("failover", "A leader is killed", "tmpfs", (
+    Group("failover", "Leader failover", "tmpfs", (
         _row("kill", "failover", {"kills": {"kafka": 2, "weir": 20, OTHER: 20, CACHING: 20}}, at_most("p99_ms", plus=500),
              times=0, extra_seconds=22, max_rounds=1),), ("kills", "p50_ms", "p99_ms", "max_ms")),
     Group("idle", "Idle partitions", "tmpfs", (
@@ -60,5 +60,5 @@ GROUPS = (
              partitions=3000, times=1.5, extra_seconds=20, max_rounds=1),), ("idle_cpu_percent", "memory_mb")),
 )
 
-ALONE = Group("alone", "One broker alone, beside an earlier build", "tmpfs", (
+ALONE = Group("alone", "A standalone broker compared with an earlier build", "tmpfs", (
     _alone("16k", "mb_per_s"), _alone("1m", "mb_per_s"), _alone("one-64x1", "requests_per_s")))

@@ -26,11 +26,11 @@ PACKAGES = {XFS: "xfsprogs", SLOW: "e2fsprogs"}
 
 DESCRIPTIONS = {
     XFS: """XFS with its defaults, on a loop device with direct I/O over a fully written file on the machine's disk. A cache flush
-        reaches that disk. Each request also passes the loop driver and the filesystem below, so it takes longer than on a
+        reaches that disk. Each request also passes through the loop driver and the filesystem below, so it takes longer than on a
         partition: compare the brokers with each other, not XFS with the other filesystem.""",
     SLOW: f"""ext4 with its defaults, on a loop device over a FUSE file in memory. Each cache flush takes {SYNC_SECONDS * 1000:g} ms and
         blocks other requests. An O_DSYNC overwrite needs one flush, an append with fdatasync two, because of ext4's journal.
-        This shows what slow syncs do; it is not a model of a cloud disk. Nothing is durable, a write without a flush has no
+        This shows the effect of slow syncs; it is not a model of a cloud disk. Nothing is durable, a write without a flush has no
         added delay, there is no limit on IOPS or bandwidth, and the FUSE server shares the cores with broker and client.""",
 }
 

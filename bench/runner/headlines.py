@@ -6,7 +6,7 @@ from .summary import Summary
 
 COMMAND = "bench/run.py --headline\nbench/run.py --headline --cluster"
 CHART = "headline.svg"
-TITLE = "Kafka's perf tools on a disk, like with like"
+TITLE = "Kafka's perf tools on disk, like for like"
 METHOD = """`kafka-producer-perf-test` and `kafka-consumer-perf-test` with their defaults (acks=all), records of 1 KB and six
 partitions, at full rate from a warm client JVM. *Both synced*: Kafka's topic has `flush.messages=1`. *Both unsynced*: Weir's topic
 has `write.caching=true`. *Both with defaults*: Weir syncs before it acknowledges and Kafka does not; this pair reuses one

@@ -45,7 +45,7 @@ class Load:
         # Byte by byte: select knows nothing of a next line that a buffer has.
         while not line.endswith(b"\n"):
             if not select.select([self._process.stdout], [], [], seconds)[0]:
-                raise Failure(f"{self.name} said nothing for {seconds:.0f} s")
+                raise Failure(f"{self.name} printed nothing for {seconds:.0f} s")
             if not (byte := os.read(self._process.stdout.fileno(), 1)):
                 return self.answer(seconds)
             line += byte
@@ -72,7 +72,7 @@ class Load:
 
 def _said(problems: str) -> str:
     """The line that says what is wrong, among what a broker that it started may have logged."""
-    lines = problems.strip().splitlines() or ["it said nothing"]
+    lines = problems.strip().splitlines() or ["no error output"]
     return next((line for line in reversed(lines) if line.startswith(("weir-bench:", "error:"))), lines[-1])
 
 

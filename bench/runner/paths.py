@@ -5,6 +5,7 @@ from pathlib import Path
 
 BENCH = Path(__file__).resolve().parent.parent
 PROJECT = BENCH.parent
+SCENARIOS = BENCH / "scenarios"
 TARGET = PROJECT / "target" / "bench"
 # Saved measurements of whole runs, of short trials, and of quick looks.
 RESULTS = TARGET / "results"

@@ -26,7 +26,7 @@ def publish(directory: Path) -> None:
     if commit.endswith(machine.CHANGES):
         print(text)
         print(reached.overview(summary))
-        raise Failure(f"{paths.REPORT.name} is not written: it would be of {commit}, which nobody else can build. "
+        raise Failure(f"{paths.REPORT.name} is not written: the results are from {commit}, which nobody else can build. "
                       "Commit the changes, then run bench/run.py --published")
     charts.save(drawn, paths.CHARTS)
     paths.REPORT.write_text(text)
@@ -55,7 +55,7 @@ def publish_cluster(directory: Path, is_trial: bool) -> None:
 def warn_of_changes() -> None:
     """Says before a run what will come of it."""
     if machine.commit().endswith(machine.CHANGES):
-        print(f"There are changes that are not committed: {paths.REPORT.name} will be shown, but not written.",
+        print(f"There are uncommitted changes: {paths.REPORT.name} will be shown, but not written.",
               file=sys.stderr)
 
 
@@ -63,6 +63,6 @@ def _say_what_is_left_out(results: list[Result], taken: list[Result], directory:
     if not (commands := commits.anew(results, taken)):
         return
     where = "" if directory == paths.RESULTS else f" --out {shlex.quote(str(directory))}"
-    print(f"Left out, for it was not measured of {taken[0].commit}. These commands measure it anew:", file=sys.stderr)
+    print(f"Omitted results that were not measured at {taken[0].commit}. To measure them again:", file=sys.stderr)
     for command in commands:
         print(f"  {command}{where}", file=sys.stderr)

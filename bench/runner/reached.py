@@ -19,11 +19,11 @@ def of_group(group: Group, summary: Summary) -> str:
         what, _, found = str(verdict).partition(": ")
         server = "" if verdict.target.server == "weir" else f"{table.SERVERS[verdict.target.server]}: "
         lines.append([row.name, server + what, found])
-    return table.render(["row", "to reach", "found"], lines, left=3) if lines else ""
+    return table.render(["row", "target", "result"], lines, left=3) if lines else ""
 
 
 def overview(summary: Summary) -> str:
     """How many are reached, and which are not."""
     found = [(group.id(row), verdict) for group in rows.GROUPS for row, verdict in verdicts(group, summary)]
     missed = [f"  {row}: {verdict}" for row, verdict in found if not verdict.reached]
-    return "\n".join([f"{len(found) - len(missed)} targets are reached, {len(missed)} are not", *missed])
+    return "\n".join([f"{len(found) - len(missed)} targets met, {len(missed)} missed", *missed])

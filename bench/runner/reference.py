@@ -57,4 +57,4 @@ def _doubt(metric: str, value: float | None, low: float, high: float) -> str:
     if not is_worse:
         return ""
     seen = show(metric, low) if low == high else f"{show(metric, low)}–{show(metric, high)}"
-    return f"{METRICS[metric].title} {show(metric, value)}, once {seen}"
+    return f"{METRICS[metric].title} {show(metric, value)}, reference {seen}"

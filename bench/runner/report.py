@@ -17,7 +17,7 @@ def text(results: list[Result], machine: dict[str, str], drawn: list[Drawing], h
     groups = [group for group in rows.GROUPS if any(group.id(row) in summary.rows() for row in group.rows)]
     # Starts and memory are measured first, and are of the least interest.
     groups.sort(key=lambda group: group.rows[0].kind in kinds.OWN_SERVERS)
-    parts = ["# Weir beside Apache Kafka", _compared(results[0].commit, machine), _headline(headline), _targets(groups, summary),
+    parts = ["# Weir compared with Apache Kafka", _compared(results[0].commit, machine), _headline(headline), _targets(groups, summary),
              _behind(groups, summary, marks), *(_group(group, summary, marks, drawn) for group in groups),
              method.text(results, summary, machine, doubts)]
     return "\n\n".join(part for part in parts if part) + "\n"
@@ -28,22 +28,22 @@ def _compared(commit: str, machine: dict[str, str]) -> str:
     kafka, weir = machine.get("Apache Kafka", ""), machine.get("Weir", "")
     cores, memory = machine.get("cores", "?"), machine.get("memory", "?")
     return filled(
-        f"Apache Kafka {kafka} and Weir {weir} (commit `{commit}`) under the same loads on one machine "
+        f"Apache Kafka {kafka} and Weir {weir} (commit `{commit}`) ran the same loads on one machine "
         f"with {cores} cores and {memory} of memory. Each is one node unless a row says otherwise. "
-        "By default Weir answers acks=all when the data is on the disk, Kafka when it "
-        "is in the page cache. The ratio says how many times better Weir is; below 1, it is behind.")
+        "By default Weir acknowledges acks=all once the data is synced to disk, and Kafka once it "
+        "is in the page cache. Ratios show how many times better Weir is; below 1, it is worse.")
 
 
 def _headline(summary: Summary) -> str:
     if not (figures := headlines.figures(summary)):
         return ""
     return "\n\n".join([f"## {headlines.TITLE}", f"![{headlines.TITLE}]({paths.CHARTS.name}/{headlines.CHART})", figures,
-                        filled(headlines.METHOD), f"To repeat it:\n\n```\n{headlines.COMMAND}\n```"])
+                        filled(headlines.METHOD), f"To reproduce:\n\n```\n{headlines.COMMAND}\n```"])
 
 
 def _targets(groups: list[Group], summary: Summary) -> str:
     lines = [[group.id(row), *str(verdict).split(": ")] for group in groups for row, verdict in reached.verdicts(group, summary)]
-    note = filled("""Here each ratio is Weir's figure divided by the other. If the durable floor itself misses a rate target, the
+    note = filled("""In this table, a ratio is Weir's result divided by the target's baseline. If the durable floor itself misses a rate target, the
         target is relative to that floor.""")
     return f"## Targets\n\n{note}\n\n{table.render(['row', 'target', 'Weir'], lines)}" if lines else ""
 
@@ -52,7 +52,7 @@ def _behind(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], 
     if not (compared := behind.comparisons(groups, summary, marks)):
         return ""
     losses = behind.losses(compared)
-    return "## Where Weir is behind\n\n" + (compare.render(losses) if losses else "Nowhere by more than 5 %.")
+    return "## Where Weir is behind\n\n" + (compare.render(losses) if losses else "No result is more than 5 % worse.")
 
 
 def _group(group: Group, summary: Summary, marks: dict[tuple[str, str], str], drawn: list[Drawing]) -> str:

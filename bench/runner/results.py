@@ -40,7 +40,7 @@ class Results:
                 try:
                     self.all.append(Result(**json.loads(line)))
                 except (ValueError, TypeError) as problem:
-                    raise Failure(f"{self._file}, line {number} is no measurement: {problem}")
+                    raise Failure(f"{self._file}, line {number} is not a valid measurement: {problem}")
 
     def add(self, result: Result) -> None:
         self.all.append(result)

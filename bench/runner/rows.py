@@ -200,44 +200,44 @@ GROUP_TARGETS = tuple(at_most(f"{what}_{metric}", factor, KAFKA) for what in ("j
                       for metric, factor in (("ms", 1 / 2), ("cpu_ms", 1 / 3)))
 
 GROUPS = (
-    Group("start", "From exec to the first answers to acks=all on 100 random partitions", "disk", _start(),
+    Group("start", "Startup: from exec to the first acks=all responses on 100 random partitions", "disk", _start(),
           ("ready_ms", "first_ms", "memory_mb")),
-    Group("memory", "Memory with nothing to do", "disk", _memory(), ("memory_mb",)),
-    Group("recovery", "Ready after SIGKILL under load", "disk", (
+    Group("memory", "Idle memory", "disk", _memory(), ("memory_mb",)),
+    Group("recovery", "Recovery after SIGKILL under load", "disk", (
         Row("10gb", "recovery", BROKERS, {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=90, times=0,
             targets=(at_most("ready_ms", plus=500),)),), ("ready_ms", "log_gb")),
-    Group("consumer-group", "A group of KIP-848: 1,000 members over 10,000 partitions", "disk", (
+    Group("consumer-group", "KIP-848 consumer group: 1,000 members over 10,000 partitions", "disk", (
         Row("1000", "large_group", BROKERS, {"members": 1000}, 10_000, GROUP_TARGETS, max_rounds=2, extra_seconds=80, times=0),),
           tuple(target.metric for target in GROUP_TARGETS)),
     # First, because it also warms Kafka for the shorter rows.
-    Group("disk-sustained", "Kafka's ProducerPerformance over 5 GB, on the disk", "disk", (
+    Group("disk-sustained", "Kafka's ProducerPerformance over 5 GB, on disk", "disk", (
         warm_produce("5gb", BROKERS, LATENCY_AND_CPU, {"bytes": 5 * 10**9}, max_rounds=2, times=0, extra_seconds=47),), LOAD_ON_DISK,
           "Five million records of 1 KB at full rate, from the warm client."),
-    Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on the disk", "disk", (
+    Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on disk", "disk", (
         warm_produce("1k", (*BROKERS, *HOSTS, DURABLE_FLOOR), _defaults_on_disk(1)),
         warm_produce("100b", (*BROKERS, DURABLE_FLOOR), _defaults_on_disk(1), {"record_bytes": 100})), LOAD_ON_DISK,
           """The tool's defaults, six partitions, at full rate. One JVM runs the tool for all servers, and the first runs are
           discarded. Each run is sized by that server's previous rate, so that all take about the same time."""),
-    Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on the disk", "disk", _perf_on_disk(), LOAD_ON_DISK,
+    Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on disk", "disk", _perf_on_disk(), LOAD_ON_DISK,
           """Each run starts a new JVM, as the tool's script does, and sends the same number of records at full rate. The JVM
           compiles during much of a run, so the rate depends on the run's length."""),
-    Group("disk-consume", "Kafka's ConsumerPerformance, on the disk", "disk",
+    Group("disk-consume", "Kafka's ConsumerPerformance, on disk", "disk",
           (_warm_consume("cached"), _warm_consume("uncached", is_uncached=True)),
           method="""The warm client reads records of 1 KB that were just written in batches of 16 KB and synced. For `uncached`, the
           topic's files are first evicted from the page cache; a virtual disk's host may still cache them. The rate excludes the
           time to join the group."""),
-    Group("disk-tls", "Kafka's perf tools over TLS, on the disk", "disk",
+    Group("disk-tls", "Kafka's perf tools over TLS, on disk", "disk",
           (warm_produce("produce", BROKERS, RATE_AT_HALF_THE_CPU, has_tls=True), _warm_consume("consume", has_tls=True)),
           method="The loads of `disk-warm/1k` and `disk-consume/cached`, with each broker's TLS defaults and the same certificate."),
-    Group("disk-keyed", "50 keyed producers and 10 consumers over 100 partitions, on the disk", "disk", (
+    Group("disk-keyed", "50 keyed producers and 10 consumers over 100 partitions, on disk", "disk", (
         Row("top", "keyed", BROKERS, partitions=100, has_rehearsal=True, **BY_RECORD),
         Row("half", "keyed", BROKERS, {"half_of": "disk-keyed/top", "expected": 50_000}, 100,
             (at_most("p99_ms", 1, KAFKA), HALF_THE_CPU), times=2, **BY_RECORD)), LOAD_ON_DISK,
           """`weir-bench keyed`: each request has 16 records of 1 KB with random keys, in about 15 batches, with acks=all and without
           idempotence. Each consumer fetches ten partitions, without a group or fetch session. `top` keeps five requests in flight
           per producer; `half` sends half of Kafka's median rate in the rounds of `top` so far. The rate counts consumed records,
-          and latency runs from when a record was due until it was consumed."""),
-    Group("disk-produce", "Produce, native load, on the disk, acks=all", "disk", (
+          and latency runs from a record's scheduled send time until it is consumed."""),
+    Group("disk-produce", "Produce, native load, on disk, acks=all", "disk", (
         # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
         Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,
             (at_least("mb_per_s", 0.8, SYNCED),), ("sync",), cpu="cpu_s_per_gb"),
@@ -246,15 +246,15 @@ GROUPS = (
               SHAPES["16k"] | {"in_flight": 64, "acks": "all"}, count,
               (at_least("mb_per_s", 0.5, Of(row="disk-produce/16k-over-10")),) if count == 1000 else (),
               extra_seconds=2 + count / 200) for count in (10, 1000))), LOAD_ON_DISK),
-    Group("disk-end-to-end", "End to end, 1,000 records of 1 KB a second, on the disk", "disk", (
+    Group("disk-end-to-end", "End-to-end latency, 1,000 records of 1 KB per second, on disk", "disk", (
         _end_to_end("1k", at_most("p50_ms", 1, KAFKA)),), LOAD_ON_DISK),
-    Group("disk-transactions", "Transactions, on the disk", "disk", _transactions(NO_FLOOR, "p50_ms")),
-    Group("disk-share-group", "A share group, acknowledged one by one, on the disk", "disk", _share_group(NO_FLOOR)),
-    Group("disk-redis", "Redis SET of 100 B, synced before the reply, on the disk", "disk", tuple(
+    Group("disk-transactions", "Transactions, on disk", "disk", _transactions(NO_FLOOR, "p50_ms")),
+    Group("disk-share-group", "Share group with per-record acknowledgements, on disk", "disk", _share_group(NO_FLOOR)),
+    Group("disk-redis", "Redis SET of 100 B, synced before the reply, on disk", "disk", tuple(
         Row(f"set-{connections}", "redis_set", (REDIS, "weir"), {"connections": connections, "expected": expected},
             targets=(at_least("requests_per_s", 1, Of((REDIS,))),), rate="requests_per_s", extra_seconds=0)
         for connections, expected in ((1, 3000), (50, 40_000)))),
-    Group("cold", "A producer and a consumer beside a reader of 10 GB from the disk", "disk", (
+    Group("cold", "End-to-end latency during a cold read of 10 GB from disk", "disk", (
         Row("10gb", "cold", ("kafka", CACHING), {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=80, times=5,
             targets=(at_most("p99_over_alone", plus=1.5, server=CACHING),)),),
           ("p50_ms", "p99_ms", "alone_p99_ms", "p99_over_alone", "cold_mb_per_s")),
@@ -267,14 +267,14 @@ GROUPS = (
     Group("tls", "Produce and fetch over TLS, native load, in memory", "tmpfs",
           _with_cipher(BROKERS, has_tls=True, targets=(at_least("mb_per_core_s", 2, KAFKA),)), PER_CORE),
     Group("at-rest", "Produce and fetch with encrypted files, native load, in memory", "tmpfs", _with_cipher(("weir", ENCRYPTED)), PER_CORE),
-    Group("end-to-end", "End to end, 1,000 records of 1 KB a second, in memory", "tmpfs", (
+    Group("end-to-end", "End-to-end latency, 1,000 records of 1 KB per second, in memory", "tmpfs", (
         _end_to_end("1k", at_most("p50_ms", 2 / 3, KAFKA), at_most("p99_ms", 1 / 2, KAFKA), is_quick=True),)),
     Group("perf-produce", "Kafka's ProducerPerformance at full rate, in memory", "tmpfs", _perf(_full_rate)),
     Group("perf-half", "Kafka's ProducerPerformance at half of Kafka's rate, in memory", "tmpfs",
           _perf(_half_rate, is_half=True)),
     Group("perf-consume", "Kafka's ConsumerPerformance, in memory", "tmpfs", _perf_consume()),
     Group("rdkafka", "librdkafka's rdkafka_performance, in memory", "tmpfs", _rdkafka()),
-    Group("noise", "A good client beside floods of connections and of malformed frames", "tmpfs", tuple(
+    Group("noise", "Client latency during floods of connections and of malformed frames", "tmpfs", tuple(
         Row(attack, "noise", BROKERS, {"attack": attack, "rate": 2000}, rate="records_per_s", times=4, extra_seconds=10,
             targets=(at_most("p99_over_harmless", plus=1.5),)) for attack in ("connect", "malformed")),
           ("p50_ms", "p99_ms", "harmless_p99_ms", "p99_over_harmless", "broker_cores")),
@@ -285,11 +285,11 @@ GROUPS = (
         Row("10000", "idle", BROKERS, {"connections": 10_000}, extra_seconds=10, times=0,
             targets=(at_most("kb_per_connection", plus=10), at_most("idle_cpu_percent", plus=1))),),
           ("kb_per_connection", "idle_cpu_percent")),
-    Group("connections", "More and more connections, one request of one record of 1 KB in flight on each", "tmpfs",
+    Group("connections", "Connection scaling, one request of one record of 1 KB in flight on each", "tmpfs",
           _growth_connections()),
-    Group("partitions", "More and more partitions, batches of 16 KB", "tmpfs", _growth_partitions()),
+    Group("partitions", "Partition scaling, batches of 16 KB", "tmpfs", _growth_partitions()),
     Group("transactions", "Transactions, in memory", "tmpfs", _transactions(BROKERS, "p50_ms", "p99_ms")),
-    Group("share-group", "A share group, acknowledged one by one, in memory", "tmpfs", _share_group(BROKERS)),
+    Group("share-group", "Share group with per-record acknowledgements, in memory", "tmpfs", _share_group(BROKERS)),
 )
 
 # What a quick look compares.

@@ -50,7 +50,7 @@ class Session:
                         self._progress.step(f"{arena.medium.name}: starting and warming {name}")
                         arena.server(name, self._progress.say, self._choice.has_load(arena.medium.name))
                         self._progress.done(self._choice.start(name))
-                self._progress.step(f"{arena.medium.name}: probes of the machine")
+                self._progress.step(f"{arena.medium.name}: probing the hardware")
                 arena.probes.take()
                 self._progress.done(arena.probes.cost())
                 self._rounds(arena, group)
@@ -62,7 +62,7 @@ class Session:
         for round_ in self._choice.group_rounds(group):
             begin, pairs = time.monotonic(), self._choice.pairs(group, round_)
             if round_ and pairs and not self._choice.has_time(group, begin - self._begin + last):
-                self._progress.say(f"{group.name}: there is no time for round {round_ + 1}")
+                self._progress.say(f"{group.name}: out of time, skipping round {round_ + 1}")
                 return
             for row, name in pairs:
                 self._measure(arena, group, row, name, round_)
@@ -84,7 +84,7 @@ class Session:
                 arena.medium.ballast.fill()
             load = kinds.KINDS[row.kind](arena, name, row)
             if load.get("requests") == 0:
-                raise Failure("no request was answered while it was measured")
+                raise Failure("no request completed during the measurement")
         except Failure as problem:
             error = str(problem)
             self.failed += 1

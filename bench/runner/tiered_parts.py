@@ -139,7 +139,7 @@ def pressure(session: Session) -> Iterator[Row]:
         at_rest = rss_anon(pid(session.broker))
         with Sampler(pid(session.broker)) as used:
             seconds = consume(session.broker.listens, topic.name, readers, seconds=max(4 * session.seconds, 8 * delay))
-        yield Row(f"{name}: answers with records for the slowest", min(reader.answers for reader in readers), at_least=2,
+        yield Row(f"{name}: non-empty responses to the slowest reader", min(reader.answers for reader in readers), at_least=2,
                   note=f"{sum(reader.read_bytes for reader in readers) / seconds / 1e6:.0f} MB/s in all, over {seconds:.0f} s; "
                        f"{sum(reader.storage_errors for reader in readers)} storage errors")
         grown = used.broker["rss_anon_peak"] - at_rest

@@ -34,16 +34,16 @@ struct Arguments {
 enum Command {
     #[command(flatten)]
     Load(load::Command),
-    /// Serves as barely as can be: what this machine charges any broker
+    /// Runs a minimal server that shows the baseline cost of any broker on this machine
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     Floor(floor::Options),
-    /// Holds the machine's free memory and gives it back as it is needed, so that it stays warm
+    /// Holds free memory and releases it on demand, so that the hypervisor does not reclaim it
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     Ballast,
-    /// Measures what the machine can do
+    /// Measures disk or loopback performance without a broker
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     Probe(probe::Options),
-    /// Times the rebalancing planner on large made-up clusters
+    /// Times the rebalancing planner on large synthetic clusters
     RebalancePlan(rebalance_plan::Options),
 }
 

@@ -53,7 +53,7 @@ class Cluster(unittest.TestCase):
 
     def test_refused_requests_are_named(self) -> None:
         self.report(result("produce/1m", "weir", load(9000) | {"errors": 3, "error_code": 6}))
-        self.assertIn("3 requests were refused, the last with error 6", paths.CLUSTER_REPORT.read_text())
+        self.assertIn("3 requests were rejected, the last with error 6", paths.CLUSTER_REPORT.read_text())
 
     def test_a_tree_with_changes_is_not_published(self) -> None:
         self.report(result("produce/1m", "weir", load(9000), commit="aaaaaaa" + machine.CHANGES))

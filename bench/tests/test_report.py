@@ -110,7 +110,7 @@ class Report(unittest.TestCase):
     def test_uncommitted_changes_are_shown_and_not_written(self) -> None:
         code, output, problems = self.report(result(PRODUCE, "weir", load(1), "aaaaaaa and changes"))
         self.assertEqual(code, 2)
-        self.assertIn("# Weir beside Apache Kafka", output)
+        self.assertIn("# Weir compared with Apache Kafka", output)
         self.assertIn("RESULTS.md is not written", problems)
         self.assertIn("Commit the changes, then run bench/run.py --published", problems)
         self.assertFalse(self.written.exists() or self.charts.exists())

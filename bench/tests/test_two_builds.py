@@ -1,7 +1,11 @@
 """The statistics of the comparison of two builds."""
 
+import sys
 import unittest
 
+from runner import paths
+
+sys.path.append(str(paths.SCENARIOS))
 from two_builds import mean_ratio
 
 

@@ -13,12 +13,12 @@ part_lint() {
     check "$tools/bin/ruff" check --quiet
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py
-    check mypy bench/two_builds.py bench/metadata_age.py bench/rebalance.py bench/commits.py bench/views.py bench/table_memory.py
+    check mypy bench/scenarios/{two_builds,metadata_age,rebalance,commits,views,table_memory}.py
     # The tests do not install DuckDB for this.
-    check mypy --follow-imports=silent --disable-error-code import-not-found bench/scans.py
+    check mypy --follow-imports=silent --disable-error-code import-not-found bench/scenarios/scans.py
     MYPYPATH=compat-tests check mypy --follow-imports=silent -m harness.controllers
-    MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/tiered.py bench/runner/{tiered_*,raw_clients,s3_mock}.py
-    MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/runner/{warm_client,headlines,bars}.py
+    MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/scenarios/tiered.py bench/runner/{tiered_*,raw_clients,s3_mock}.py
+    MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/runner/{warm_client,headlines,bars,scenarios}.py
     MYPYPATH=tests/released check mypy tests/docs/reference.py tests/docs/run.py
     check mypy tests/memory/run.py
     check lint_shell

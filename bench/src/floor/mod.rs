@@ -36,13 +36,13 @@ const STACK_BYTES: usize = 256 * 1024;
 /// segments, so each would wait for a delayed ACK.
 const SEND_BUFFER: usize = 131_072;
 
-/// Of the floor.
+/// Options of `floor`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Where to listen
+    /// Listen address
     #[arg(long, default_value = "127.0.0.1:0")]
     listen: String,
-    /// Where partitions' files go; made if it is missing
+    /// Directory for partition files; created if missing
     #[arg(long)]
     data_dir: PathBuf,
     /// Respond after one direct, synced write per round of requests; write nothing else and serve no fetches

@@ -10,10 +10,10 @@ use super::layout::Layout;
 use super::measure::{self, Percentiles, measure_until};
 use super::steady::ProduceOptions;
 
-/// Of a catch-up.
+/// Options of `catch-up`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// The topic whose partition 0 gets a replica, on a broker that has none
+    /// Topic whose partition 0 gets an additional replica
     #[arg(long)]
     grown: String,
     #[command(flatten)]

@@ -25,7 +25,7 @@ const FETCH: FetchLimits = FetchLimits {
 /// Number of records whose send time is kept.
 const RING_SLOTS: usize = 1 << 20;
 
-/// Of a load from producer to consumer. It uses one partition, the first.
+/// Options of `end-to-end`, which uses only the first partition.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]

@@ -17,15 +17,15 @@ const ACKS_ALL: i16 = -1;
 /// Requests in flight when the leader is killed, so that its followers' logs may differ.
 const IN_FLIGHT: i32 = 5;
 
-/// Of a failover.
+/// Options of `failover`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     target: Target,
-    /// A broker's id and its process, once for each; the one that leads partition 0 is killed
+    /// Broker ID and process ID; repeat for each broker. The leader of partition 0 is killed
     #[arg(long, value_name = "ID=PID", value_parser = parse_broker_pid, required = true)]
     broker: Vec<(i32, Pid)>,
-    /// Milliseconds between two tries; the default is that of `retry.backoff.ms` in Kafka's clients
+    /// Milliseconds between retries; the default matches `retry.backoff.ms` in Kafka's clients
     #[arg(long, default_value_t = 100)]
     backoff_ms: u64,
 }

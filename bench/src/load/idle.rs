@@ -8,19 +8,19 @@ use super::Problem;
 use super::admin::Admin;
 use crate::process::Process;
 
-/// Of a load of idle connections.
+/// Options of `idle`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The broker's address
     #[arg(long)]
     server: String,
-    /// Connections
+    /// Number of connections
     #[arg(long, default_value_t = 1000)]
     connections: usize,
-    /// Seconds to hold them
+    /// Seconds to keep the connections open
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// The broker's process
+    /// The broker's process ID
     #[arg(long)]
     pid: u32,
 }

@@ -41,10 +41,10 @@ pub(crate) struct Options {
     /// Consumer connections, which divide the partitions among them
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
     consumers: u16,
-    /// Bytes of a record's value
+    /// Record value size in bytes
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(8..))]
     record_bytes: u16,
-    /// Records in a request
+    /// Records per request
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1000))]
     request_records: u16,
     /// Records per second of all producers together [default: unlimited]

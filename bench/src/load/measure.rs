@@ -15,22 +15,22 @@ use crate::process::{Cpu, Process};
 /// How often the broker's memory is sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long, on how many threads, and what else to watch.
+/// The duration and thread count of a load, and the processes to monitor.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Span {
-    /// Seconds before anything counts
+    /// Warm-up duration in seconds
     #[arg(long, default_value_t = 1.0)]
     pub warm_seconds: f64,
-    /// Seconds that count
+    /// Measurement duration in seconds
     #[arg(long, default_value_t = 5.0)]
     pub seconds: f64,
-    /// Ends it earlier, when so many bytes of values have counted
+    /// Stop early after measuring this many bytes of record values
     #[arg(long)]
     pub max_bytes: Option<u64>,
-    /// Threads of the load
+    /// Number of load generator threads
     #[arg(long, default_value_t = 2)]
     pub threads: usize,
-    /// The broker's process, to tell what it uses; of several, what they use together
+    /// Broker process IDs whose combined resource usage is reported
     #[arg(long)]
     pub pid: Option<Vec<u32>>,
 }

@@ -29,30 +29,30 @@ use std::io;
 use crate::print;
 use crate::wire::Malformed;
 
-/// What to do to a broker.
+/// The commands that run against a broker.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Creates a topic, and waits until each partition answers
+    /// Creates a topic and waits until every partition responds
     Topic(steady::Topic),
-    /// Removes a topic
+    /// Deletes a topic
     DeleteTopic(steady::DeleteTopic),
-    /// Produces pre-built batches, as fast as it goes or at a rate
+    /// Produces pre-built batches, unthrottled or at a fixed rate
     Produce(steady::ProduceOptions),
-    /// Reads partitions from the start, over and over
+    /// Fetches partitions repeatedly from the beginning
     Fetch(steady::FetchOptions),
-    /// Produces at a rate, and consumes: how long each record takes
+    /// Measures producer-to-consumer latency at a fixed rate
     EndToEnd(end_to_end::Options),
     /// Runs keyed producers and consumers over many partitions, and measures end-to-end latency
     Keyed(keyed::Options),
-    /// Holds connections on which nothing happens
+    /// Holds idle connections open
     Idle(idle::Options),
-    /// Opens and closes connections, well-behaved or not
+    /// Opens and closes connections, with valid, malformed or no requests
     Noise(noise::Options),
-    /// Starts a broker, and tells when it has answered
+    /// Starts a broker and measures the time until it responds
     Start(start::Options),
-    /// Kills a leader, and tells when records are taken again
+    /// Kills a leader and measures the time until writes succeed again
     Failover(failover::Options),
-    /// Gives a partition one more replica beside a load, and tells when it is in sync
+    /// Adds a replica under load and measures the time until it is in sync
     CatchUp(catch_up::Options),
 }
 

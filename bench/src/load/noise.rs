@@ -12,15 +12,15 @@ use super::admin::Admin;
 /// What each connection does.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Kind {
-    /// Nothing: it is opened and closed
+    /// Connects and disconnects without a request
     Connect,
-    /// Sends a frame that is none, and waits until it is closed
+    /// Sends a malformed frame and waits for the broker to disconnect
     Malformed,
-    /// Asks what is served
+    /// Sends an `ApiVersions` request
     Harmless,
 }
 
-/// Of a load of such connections.
+/// Options of `noise`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The broker's address
@@ -32,7 +32,7 @@ pub(crate) struct Options {
     /// Connections per second
     #[arg(long)]
     rate: f64,
-    /// Seconds
+    /// Duration in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
 }

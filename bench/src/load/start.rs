@@ -19,34 +19,34 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
 const RETRY_INTERVAL: Duration = Duration::from_micros(500);
 const ACKS_ALL: i16 = -1;
 
-/// Of a start.
+/// Options of `start`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     target: Target,
-    /// How many partitions must have answered
+    /// Number of partitions that must respond
     #[arg(long, default_value_t = 100)]
     pick: usize,
-    /// Which of them: the seed of the choice
+    /// Random seed for choosing those partitions
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Creates the topic first, which counts
+    /// Create the topic first, as part of the measured time
     #[arg(long)]
     create: bool,
-    /// How it is ended
+    /// Signal that stops the broker
     #[arg(long, value_enum, default_value = "term")]
     signal: Signal,
-    /// The broker's command
+    /// Command that starts the broker
     #[arg(last = true, required = true)]
     command: Vec<String>,
 }
 
-/// How a broker is ended.
+/// The signal that stops a broker.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Signal {
-    /// In order
+    /// Graceful shutdown
     Term,
-    /// At once
+    /// Immediate termination
     Kill,
 }
 

@@ -13,16 +13,16 @@ use super::measure::{Report, Span};
 use super::plan::{FetchLoad, Leader, ProduceLoad};
 use super::stream::Tls;
 
-/// Which broker, which topic.
+/// The broker and topic under test.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Target {
     /// The broker's address
     #[arg(long)]
     pub(super) server: String,
-    /// The topic
+    /// Topic name
     #[arg(long)]
     pub(super) topic: String,
-    /// How many partitions of it
+    /// Number of partitions
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]
     pub(super) partitions: i32,
 }
@@ -41,13 +41,13 @@ impl Target {
     }
 }
 
-/// Where a load goes that is encrypted. The topic is still looked up at the plain address.
+/// The TLS endpoint of a load. Topic metadata still comes from the plaintext address.
 #[derive(Debug, clap::Args)]
 struct TlsOptions {
-    /// The same broker's listener with TLS, which then gets the load
+    /// Send the load to this TLS listener of the same broker
     #[arg(long, value_name = "SERVER", requires = "tls_trust")]
     tls_server: Option<String>,
-    /// The certificate of that listener's issuer, as PEM
+    /// CA certificate for that listener, as PEM
     #[arg(long, value_name = "FILE", requires = "tls_server", value_parser = |file: &str| Tls::from_ca_file(Path::new(file)))]
     tls_trust: Option<Tls>,
 }
@@ -64,15 +64,15 @@ impl TlsOptions {
     }
 }
 
-/// Of the creation of a topic.
+/// Options of `topic`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Topic {
     #[command(flatten)]
     target: Target,
-    /// Replicas of each partition
+    /// Replication factor
     #[arg(long, default_value_t = 1)]
     replicas: i16,
-    /// A config of the topic
+    /// Topic configuration entry
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
 }
@@ -108,13 +108,13 @@ impl Topic {
     }
 }
 
-/// Of the deletion of a topic.
+/// Options of `delete-topic`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeleteTopic {
     /// The broker's address
     #[arg(long)]
     server: String,
-    /// The topic
+    /// Topic name
     #[arg(long)]
     topic: String,
 }
@@ -128,13 +128,13 @@ impl DeleteTopic {
     }
 }
 
-/// What is in a produce request, and what it waits for.
+/// The record size and acks of produce requests.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Records {
-    /// Bytes of a record's value
+    /// Record value size in bytes
     #[arg(long, default_value_t = 1000)]
     pub(super) record_bytes: usize,
-    /// Whom to wait for: 1 (the leader) or all
+    /// Required acknowledgements: 1 (the leader) or all
     #[arg(long, default_value = "1", value_parser = acks, allow_hyphen_values = true)]
     pub(super) acks: i16,
 }
@@ -147,26 +147,26 @@ fn acks(name: &str) -> Result<i16, String> {
     }
 }
 
-/// Of a load of produce requests.
+/// Options of `produce`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProduceOptions {
     #[command(flatten)]
     pub(super) target: Target,
     #[command(flatten)]
     records: Records,
-    /// Bytes of a batch before compression; at least one record is in it
+    /// Uncompressed batch size in bytes; a batch has at least one record
     #[arg(long, default_value_t = 16384)]
     batch_bytes: usize,
     /// none, gzip, snappy, lz4 or zstd
     #[arg(long, default_value = "none", value_parser = codec)]
     codec: Codec,
-    /// Connections
+    /// Number of connections
     #[arg(long, default_value_t = 4)]
     connections: usize,
-    /// Requests without an answer on each
+    /// In-flight requests per connection
     #[arg(long, default_value_t = 8)]
     in_flight: usize,
-    /// Requests per second, of all connections together; times count from when each was due
+    /// Total requests per second; latency is measured from the scheduled send time
     #[arg(long)]
     rate: Option<f64>,
     #[command(flatten)]
@@ -210,18 +210,18 @@ impl ProduceOptions {
     }
 }
 
-/// Of a load of fetch requests.
+/// Options of `fetch`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FetchOptions {
     #[command(flatten)]
     target: Target,
-    /// Bytes of a record's value in the topic, to count by
+    /// Size in bytes of the topic's record values, used to compute throughput
     #[arg(long, default_value_t = 1000)]
     record_bytes: u64,
-    /// Bytes of an answer, at most
+    /// Maximum response size in bytes
     #[arg(long, default_value_t = 4 << 20)]
     fetch_bytes: i32,
-    /// Connections; each reads one partition
+    /// Number of connections; each reads one partition
     #[arg(long, default_value_t = 1)]
     connections: usize,
     #[command(flatten)]

@@ -13,16 +13,16 @@ use std::time::Duration;
 
 use crate::print;
 
-/// Of a probe.
+/// Options of `probe`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// What to measure
     #[arg(value_enum)]
     what: ProbeKind,
-    /// A directory on the disk that is measured
+    /// A directory on the disk under test
     #[arg(long)]
     dir: PathBuf,
-    /// How long
+    /// Duration in seconds
     #[arg(long, default_value_t = 1.0)]
     seconds: f64,
 }
@@ -30,15 +30,15 @@ pub(crate) struct Options {
 /// What can be measured.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum ProbeKind {
-    /// What one TCP connection over loopback carries, from a file by sendfile
+    /// Throughput of sendfile over one loopback TCP connection
     Loopback,
-    /// What the page cache takes, in writes of 1 MB
+    /// Page cache throughput with 1 MB writes
     Write,
-    /// What the disk takes, with a sync after every 4 MB
+    /// Disk throughput with a sync after every 4 MB
     Sync,
-    /// How long an append of 16 KB and its sync take
+    /// Latency of a 16 KB append and its sync
     Fsync,
-    /// How long one direct, synced overwrite of 16 KB takes
+    /// Latency of one direct, synced 16 KB overwrite
     Dsync,
 }
 

@@ -23,10 +23,10 @@ const FIRST: u64 = 1_000;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// What `max.message.bytes` is raised to
+    /// The raised value of `max.message.bytes`
     #[arg(long, default_value_t = 16 << 20)]
     raised: usize,
-    /// MiB that are written in each case
+    /// MiB to write in each case
     #[arg(long, default_value_t = 128)]
     mebibytes: usize,
 }
@@ -56,19 +56,19 @@ impl Large {
 pub async fn run(place: &Place, options: &Options) -> Result<()> {
     let dir = place.fresh()?;
     let data = dir.path();
-    let program = format!("{:.0} MiB in a program", mebibytes(DEFAULT as u64));
+    let program = format!("{:.0} MiB, embedded", mebibytes(DEFAULT as u64));
     measure(&program, Weir::open(data)?, Process::own(), DEFAULT, options).await?;
     let server = Server::weir(&place.weir, data)?;
     for (limit, is_raised) in [(DEFAULT, false), (options.raised, true)] {
         if is_raised {
             raise(&place.weir, &server.address, limit)?;
         }
-        let title = format!("{:.0} MiB at a broker", mebibytes(limit as u64));
+        let title = format!("{:.0} MiB, via a broker", mebibytes(limit as u64));
         let db = Weir::connect(&server.address).await?;
         measure(&title, db, server.process(), limit, options).await?;
     }
     drop(server);
-    let program = format!("{:.0} MiB in a program", mebibytes(options.raised as u64));
+    let program = format!("{:.0} MiB, embedded", mebibytes(options.raised as u64));
     measure(&program, Weir::open(data)?, Process::own(), options.raised, options).await
 }
 
@@ -84,14 +84,14 @@ fn raise(weir: &Path, address: &str, limit: usize) -> Result<()> {
 async fn measure(title: &str, db: Weir, process: Process, limit: usize, options: &Options) -> Result<()> {
     let (rows, before, peak) = (db.collection::<Large>(), process.rss_anon()?, Peak::of(process));
     let (length, refusal) = in_time("the largest row", largest(&rows, limit)).await??;
-    eprintln!("{title}: a byte more is refused: {refusal}");
+    eprintln!("{title}: one more byte is rejected: {refusal}");
     figure(&format!("{title}: bytes of the largest text"), length as f64);
     let count = ((options.mebibytes << 20) / length).max(KINDS as usize) as u64;
     let ids = FIRST..FIRST + count;
     let (row, of_kind) = (|id| Large::new(id, length), |count: u64| count.div_ceil(KINDS));
     let fast = |what: &str, rows: u64, begun: Instant| {
         let rate = mebibytes(rows * length as u64) / begun.elapsed().as_secs_f64();
-        figure(&format!("{title}: {what}, MiB a second"), rate);
+        figure(&format!("{title}: {what}, MiB per second"), rate);
     };
 
     let begun = Instant::now();
@@ -108,8 +108,8 @@ async fn measure(title: &str, db: Weir, process: Process, limit: usize, options:
 
     let begun = Instant::now();
     let found = in_time("a search", rows.find(|row| row.kind.eq(0)).into_future()).await??;
-    fast("a search by an index", of_kind(count), begun);
-    expect("a search by an index", found.len() as u64, of_kind(count))?;
+    fast("index search", of_kind(count), begun);
+    expect("index search", found.len() as u64, of_kind(count))?;
     for found in found {
         let id = found.id;
         same(Some(found), id, length)?;
@@ -135,16 +135,16 @@ async fn measure(title: &str, db: Weir, process: Process, limit: usize, options:
     let mut changes = rows.watch().with_current();
     for id in ids.clone() {
         let Some(Change::Put { row, .. }) = in_time("a change", changes.next()).await?.transpose()? else {
-            return Err("a watcher was told something else than a row".into());
+            return Err("a watcher received an event that is not a row".into());
         };
         same(Some(row), id, length)?;
     }
-    fast("a watcher who begins", count, begun);
+    fast("a new watcher's initial rows", count, begun);
     let begun = Instant::now();
     rows.put(&row(FIRST)).await?;
     match in_time("a new change", changes.next()).await?.transpose()? {
         Some(Change::Put { row, .. }) => same(Some(row), FIRST, length)?,
-        _ => return Err("a watcher was not told of a new row".into()),
+        _ => return Err("a watcher missed a new row".into()),
     }
     fast("a row put and watched", 1, begun);
 
@@ -152,7 +152,7 @@ async fn measure(title: &str, db: Weir, process: Process, limit: usize, options:
         rows.delete(id).await?;
     }
     figure(&format!("{title}: memory before, MiB"), mebibytes(before));
-    figure(&format!("{title}: memory at most, MiB"), peak.mebibytes());
+    figure(&format!("{title}: peak memory, MiB"), peak.mebibytes());
     figure(&format!("{title}: memory after, MiB"), mebibytes(process.rss_anon()?));
     Ok(())
 }

@@ -27,16 +27,16 @@ struct Arguments {
     command: Command,
 }
 
-/// Where things are, and how many run.
+/// Options shared by all commands.
 #[derive(clap::Args)]
 struct Place {
-    /// A directory on the disk that is measured; the data is in a new one in it, which is removed
+    /// A directory on the disk under test; the data goes into a temporary subdirectory
     #[arg(long, default_value_os_t = std::env::temp_dir(), global = true)]
     dir: PathBuf,
-    /// The program `weir`, where a broker is measured
+    /// The `weir` binary, for benchmarks that use a broker
     #[arg(long, default_value = "../../target/release/weir", global = true)]
     weir: PathBuf,
-    /// Threads that run what is asked of the database, beside its own
+    /// Number of client threads, in addition to the database's own
     #[arg(long, default_value_t = 1, global = true)]
     threads: usize,
 }
@@ -49,15 +49,15 @@ impl Place {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Writers that each wait until a row is on the disk, beside etcd
+    /// Measures synchronous durable puts against etcd
     Puts(puts::Options),
-    /// Two rows read and written at a time, in memory
+    /// Measures transactions that read and write two rows, in memory
     Transactions(transactions::Options),
-    /// Many tables: made, and opened again
+    /// Creates and reopens many tables
     Many(many::Options),
-    /// Many who watch one table
+    /// Runs many watchers on one table
     Watchers(watchers::Options),
-    /// Rows as large as they may be
+    /// Reads and writes rows of the maximum size
     Large(large::Options),
 }
 

@@ -18,13 +18,13 @@ const AT_ONCE: usize = 64;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// How many there are
+    /// Number of tables
     #[arg(long, default_value_t = 5_000)]
     tables: u64,
-    /// Rows of each
+    /// Rows per table
     #[arg(long, default_value_t = 10)]
     rows: u64,
-    /// What this process does, with the data in `--dir` itself
+    /// Run only this step, with the data directly in `--dir`
     #[arg(long, hide = true)]
     step: Option<Step>,
 }
@@ -75,12 +75,12 @@ async fn make(dir: &Path, options: &Options) -> Result<()> {
         let count = (tables.end - tables.start) as f64;
         each(&db, tables, fill).await?;
         rates.push(count / begun.elapsed().as_secs_f64());
-        eprintln!("{:8.0} tables a second", rates[rates.len() - 1]);
+        eprintln!("{:8.0} tables per second", rates[rates.len() - 1]);
     }
-    figure("seconds to make all tables", begun.elapsed().as_secs_f64());
-    figure("tables made a second, the first tenth", rates[0]);
-    figure("tables made a second, the last tenth", rates[rates.len() - 1]);
-    used("once they are made")?;
+    figure("seconds to create all tables", begun.elapsed().as_secs_f64());
+    figure("tables created per second, the first tenth", rates[0]);
+    figure("tables created per second, the last tenth", rates[rates.len() - 1]);
+    used("after creation")?;
     close(db);
     Ok(())
 }
@@ -89,7 +89,7 @@ async fn open(dir: &Path, options: &Options) -> Result<()> {
     let begun = Instant::now();
     let db = Weir::open(dir)?;
     figure("seconds to open the database", begun.elapsed().as_secs_f64());
-    used("once it is open")?;
+    used("after opening")?;
     let (begun, last) = (Instant::now(), (options.rows - 1).to_string());
     let read = move |table: Kv| {
         let last = last.clone();

@@ -74,7 +74,7 @@ pub fn mebibytes(bytes: u64) -> f64 {
 /// Awaits `done` with a timeout.
 pub async fn in_time<T>(what: &str, done: impl Future<Output = T>) -> Result<T> {
     let done = tokio::time::timeout(PATIENCE, done).await;
-    done.map_err(|_| format!("{what}: no end after {} seconds", PATIENCE.as_secs()).into())
+    done.map_err(|_| format!("{what}: timed out after {} seconds", PATIENCE.as_secs()).into())
 }
 
 /// Returns the median.

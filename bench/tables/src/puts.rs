@@ -25,32 +25,32 @@ const WARM_UP: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// How many write at the same time
+    /// Number of concurrent writers
     #[arg(long, default_value_t = 64)]
     writers: usize,
-    /// Keys that there can be
+    /// Size of the key space
     #[arg(long, default_value_t = 1_000_000)]
     keys: u64,
-    /// How often each server is measured
+    /// Rounds per server
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// For so long
+    /// Duration of each round
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Who is asked, one after the other
+    /// Servers to measure, in order
     #[arg(long, value_delimiter = ',', default_value = "weir-http,weir-redis,etcd,etcd-one")]
     servers: Vec<Kind>,
-    /// The program `etcd`
+    /// The `etcd` binary
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
 }
 
-/// A server, and how it is asked.
+/// A server and its client protocol.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Kind {
-    /// Weir, by `PUT /kv/TOPIC/KEY`
+    /// Weir, with `PUT /kv/TOPIC/KEY`
     WeirHttp,
-    /// Weir, by Redis' `SET`
+    /// Weir, with Redis `SET`
     WeirRedis,
     /// etcd, a connection for each writer
     Etcd,
@@ -143,7 +143,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
         all.reverse();
     }
     all.sort_by_key(|measured| options.servers.iter().position(|kind| *kind == measured.kind));
-    for (place, what) in ["a second", "a second of the server's CPU"].into_iter().enumerate() {
+    for (place, what) in ["per second", "per server CPU second"].into_iter().enumerate() {
         for measured in &mut all {
             let title = format!("durable puts {what}, {}", measured.kind.title());
             figure(&title, middle(&mut measured.puts[place]));

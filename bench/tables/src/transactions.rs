@@ -17,16 +17,16 @@ const BALANCE: i64 = 1_000;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Rows that two are chosen from
+    /// Number of rows; each transaction picks two
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
-    /// Transactions that run at the same time
+    /// Number of concurrent transactions
     #[arg(long, default_value_t = 64)]
     at_once: usize,
-    /// How often it is measured, after a first time that warms
+    /// Number of rounds, after one warm-up round
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// For so long
+    /// Duration of each round
     #[arg(long, default_value_t = 5)]
     seconds: u64,
 }
@@ -59,10 +59,10 @@ pub async fn run(options: &Options) -> Result<()> {
     if (count, sum) != (options.keys, BALANCE * options.keys as i64) {
         return Err(format!("{count} rows have {sum}, which is not what they began with").into());
     }
-    figure("transactions a second", middle(&mut a_second));
-    figure("transactions a second of CPU", middle(&mut a_cpu_second));
-    figure("transactions that ran again, per cent", middle(&mut again));
-    figure("memory after them, MiB", mebibytes(Process::own().rss_anon()?));
+    figure("transactions per second", middle(&mut a_second));
+    figure("transactions per CPU second", middle(&mut a_cpu_second));
+    figure("transactions retried, %", middle(&mut again));
+    figure("memory afterwards, MiB", mebibytes(Process::own().rss_anon()?));
     Ok(())
 }
 

@@ -26,16 +26,16 @@ const SINGLE: u64 = 50;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// How many watch
+    /// Number of watchers
     #[arg(long, default_value_t = 1_000)]
     watchers: u64,
-    /// How many write at the same time
+    /// Number of concurrent writers
     #[arg(long, default_value_t = 64)]
     writers: u64,
-    /// For so long
+    /// Duration of the write load
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// They watch by HTTP at a broker, and not in this process
+    /// Watch through a broker over HTTP instead of in this process
     #[arg(long)]
     broker: bool,
 }
@@ -102,7 +102,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
     }
     let watchers = format!("{} watchers", options.watchers);
     figure(
-        &format!("{watchers}: milliseconds until a write is answered"),
+        &format!("{watchers}: milliseconds until a write is acknowledged"),
         middle(&mut answered),
     );
     figure(
@@ -115,20 +115,23 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
     let (begun, peak) = (Begun::now(process)?, Peak::of(process));
     let written = write(&rows, options).await?;
     let (took, so_far) = (begun.took()?, seen.changes.load(SeqCst) - SINGLE * options.watchers);
-    figure(&format!("{watchers}: writes a second"), written as f64 / took.seconds);
+    figure(&format!("{watchers}: writes per second"), written as f64 / took.seconds);
     figure(
-        &format!("{watchers}: changes told a second meanwhile"),
+        &format!("{watchers}: changes delivered per second during the writes"),
         so_far as f64 / took.seconds,
     );
     all_see(&mut watching, &seen, (SINGLE + written) * options.watchers).await?;
     let all = begun.took()?;
     figure(
-        &format!("{watchers}: seconds from the last write until all are told"),
+        &format!("{watchers}: seconds from the last write until all have seen it"),
         all.seconds - took.seconds,
     );
     let changes = (written * options.watchers) as f64;
-    figure(&format!("{watchers}: changes told a second of CPU"), changes / all.cpu);
-    figure(&format!("{watchers}: memory at most, MiB"), peak.mebibytes());
+    figure(
+        &format!("{watchers}: changes delivered per CPU second"),
+        changes / all.cpu,
+    );
+    figure(&format!("{watchers}: peak memory, MiB"), peak.mebibytes());
     watching.shutdown().await;
     sleep(AFTER).await;
     figure(

@@ -1,4 +1,4 @@
-//! Rewrites a remote log with one segment per record, so that `bench/tiered.py --history` gets a million segments from one gigabyte.
+//! Rewrites a remote log with one segment per record, so that `bench/run.py tiered --history` gets a million segments from one gigabyte.
 //!
 //! Usage: `split_segments FOLDER TOPIC_ID`, for partition 0 of a topic without transactions, while the cluster is stopped. The result
 //! looks like a round that was not committed, so the next leader adopts it.

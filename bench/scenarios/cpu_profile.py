@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""Where each microsecond of a server's CPU goes, per request: rows of the benchmark's native loads, sampled with `perf`.
+"""Breaks down a server's CPU time per request, by sampling it with `perf` under the native loads.
 Writes PROFILE.md. See README.md."""
 
 import argparse
@@ -23,12 +22,12 @@ SECONDS = 4.0
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py cpu-profile", description=__doc__)
     parser.add_argument("--only", default=",".join(ROWS), metavar="GROUP/ROW[,GROUP/ROW]",
                         help=f"rows of native loads in memory (default {', '.join(ROWS)})")
-    parser.add_argument("--seconds", type=float, default=SECONDS, help=f"of each (default {SECONDS:g})")
-    parser.add_argument("--no-build", dest="build", action="store_false", help="run the binaries that are there")
-    parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"), help="run these, and build nothing")
+    parser.add_argument("--seconds", type=float, default=SECONDS, help=f"duration of each load (default {SECONDS:g})")
+    parser.add_argument("--no-build", dest="build", action="store_false", help="use the existing binaries")
+    parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"), help="use these binaries instead of building")
     parser.add_argument("--commit", default="", help="the commit that --binaries were built from")
     options = parser.parse_args()
     if bool(options.binaries) != bool(options.commit):

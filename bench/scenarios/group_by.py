@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
-"""Measures a group-by in Weir's SQL over a table, beside DuckDB over the same table exported, in turns. The answers must agree.
+"""Measures a group-by in Weir's SQL over a table, alternating with DuckDB over an export of that table. The results must agree.
 
-It needs a release with the feature `sql`, and Python's package `duckdb`. Linux alone.
+It needs a release with the feature `sql`, and Python's package `duckdb`. Linux only.
 """
 
 import argparse
@@ -53,7 +52,7 @@ def measure(broker: Broker, sides: dict[str, Callable[[], Answer]], runs: int) -
 
 def main() -> None:
     """Fills, exports and measures."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py group-by", description=__doc__)
     parser.add_argument("--weir", type=Path, default=RELEASE)
     parser.add_argument("--rows", type=int, default=10_000_000)
     parser.add_argument("--runs", type=int, default=3)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Shows a standalone broker's start time and disk use after a number of metadata changes, beside an older build. Linux only.
 
 A change sets `retention.ms` of one of 100 topics. The metadata therefore keeps its size, and only its history grows.
@@ -15,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-RELEASE = Path(__file__).resolve().parent.parent / "target/release/weir"
+RELEASE = Path(__file__).resolve().parents[2] / "target/release/weir"
 TOPICS = [f"orders.eu-central-1.shard-{number:03}" for number in range(100)]
 SMALL = ["metadata.log.max.record.bytes.between.snapshots=1048576", "metadata.max.retention.bytes=2097152"]
 CREATE_TOPICS, INCREMENTAL_ALTER_CONFIGS, TOPIC_RESOURCE = 19, 44, 2
@@ -99,7 +98,7 @@ def measure(name: str, weir: Path, settings: list[str], counts: list[int], paren
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py metadata-age", description=__doc__)
     parser.add_argument("old", nargs="?", type=Path, help="an older build to compare with")
     parser.add_argument("--weir", type=Path, default=RELEASE, help="the build to measure")
     parser.add_argument("--changes", type=int, nargs="+", default=[1_000, 1_000_000], help="after how many changes to measure")

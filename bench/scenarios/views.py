@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures materialized views: backfill and lag on one broker, and recovery after kills on three. Linux only.
 
 It fails if a view's sum is not exact.
@@ -131,7 +130,7 @@ def kills(weir: Path, folder: Path, count: int, seed: int) -> None:
 
 def main() -> None:
     """Runs the parts that are not set to 0."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py views", description=__doc__)
     parser.add_argument("--weir", type=Path, default=RELEASE)
     parser.add_argument("--rows", type=int, default=2_000_000, help="for the backfill; 0 also leaves out the lag")
     parser.add_argument("--rate", type=int, default=50_000, help="records per second for the lag")

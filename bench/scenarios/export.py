@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
-"""Measures `weir kv export` and `import`: bytes of keys and values for each second of CPU, the tool's and the broker's together.
+"""Measures `weir kv export` and `import`: bytes of keys and values per CPU second of tool and broker combined.
 
-It starts a broker on the loopback address, fills a table, and removes both at its end. Linux alone.
+It starts a broker on the loopback address, fills a table, and removes both afterwards. Linux only.
 """
 
 import argparse
@@ -27,10 +26,10 @@ def report(what: str, costs: list[Cost], size: int, file: Path) -> float:
 
 def main() -> None:
     """Measures each format."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py export", description=__doc__)
     parser.add_argument("--weir", type=Path, default=RELEASE)
     parser.add_argument("--rows", type=int, default=2_000_000)
-    parser.add_argument("--runs", type=int, default=3, help="of each export")
+    parser.add_argument("--runs", type=int, default=3, help="runs per export")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as name, serve(options.weir, Path(name)) as broker:
         folder = Path(name)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares two builds of Weir on produce, fetch and table reads, closely enough to see a difference of a few percent.
 
 Each round starts both brokers and runs every load on one right after the other, in alternating order. The result is the
@@ -126,7 +125,7 @@ def mean_ratio(ratios: list[float]) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py two-builds", description=__doc__)
     parser.add_argument("old", type=Path)
     parser.add_argument("new", type=Path, nargs="?", default=RELEASE)
     parser.add_argument("--rounds", type=int, default=16)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures tiered storage against its targets, with an S3 mock or a folder as the store. Linux only.
 
 Without a flag that selects parts, it runs all of them, and `untiered` if `--before` is given. It exits with 1 if a target is missed
@@ -61,7 +60,7 @@ def main() -> int:
 
 
 def _options(parts: dict[str, str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py tiered", description=__doc__)
     for name, description in parts.items():
         parser.add_argument(f"--{name}", action="store_true", help=description)
     parser.add_argument("--weir", type=Path, default=compat.WEIR, help="the binary (default %(default)s)")
@@ -69,9 +68,9 @@ def _options(parts: dict[str, str]) -> argparse.Namespace:
     parser.add_argument("--dir", type=Path, default=paths.DISK, help="where the data goes; it needs about 12 times --mib (default %(default)s)")
     parser.add_argument("--mib", type=int, default=1024, help="the size of each topic; it must exceed the cache of 256 MiB for the results "
                                                               "to count (default %(default)s)")
-    parser.add_argument("--seconds", type=float, default=5, help="of each latency measurement; other durations scale with it (default %(default)s)")
-    parser.add_argument("--rounds", type=int, default=5, help="of each comparison (default %(default)s)")
-    parser.add_argument("--readers", type=int, default=1000, help="of --pressure (default %(default)s)")
+    parser.add_argument("--seconds", type=float, default=5, help="duration of each latency measurement; other durations scale with it (default %(default)s)")
+    parser.add_argument("--rounds", type=int, default=5, help="rounds per comparison (default %(default)s)")
+    parser.add_argument("--readers", type=int, default=1000, help="number of readers for --pressure (default %(default)s)")
     options = parser.parse_args()
     if min(options.mib, options.seconds, options.rounds, options.readers) < 1:
         parser.error("--mib, --seconds, --rounds and --readers must be at least 1")

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares transactions over two partitions with single writes, on three local brokers. Linux only.
 
 Prints the rate, the brokers' CPU time per operation, and the utilization of the busiest broker's commit thread.
@@ -55,7 +54,7 @@ def measure(brokers: dict[Broker, str], clients: int, seconds: float, is_transac
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py commits", description=__doc__)
     parser.add_argument("--weir", type=Path, default=RELEASE, help="the binary")
     parser.add_argument("--clients", type=int, default=16, help="concurrent HTTP connections")
     parser.add_argument("--seconds", type=float, default=10, help="duration of each measurement")

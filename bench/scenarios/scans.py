@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures scans, random reads and an index build over HTTP, on the same rows stored with each codec, beside DuckDB.
 
 Times are CPU seconds of the broker or of DuckDB. All results must agree. It needs the Python package `duckdb`, and Linux.
@@ -78,7 +77,7 @@ def load(broker: Broker, rows: Path, codec: str) -> None:
 
 def main() -> None:
     """Loads the tables and measures."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py scans", description=__doc__)
     parser.add_argument("--weir", type=Path, default=RELEASE)
     parser.add_argument("--rows", type=int, default=2_000_000)
     parser.add_argument("--runs", type=int, default=5)

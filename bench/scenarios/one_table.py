@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-RELEASE = Path(__file__).resolve().parent.parent / "target/release/weir"
+RELEASE = Path(__file__).resolve().parents[2] / "target/release/weir"
 WORDS = "tea order late delivered please call the door before noon thanks gift wrap second floor left".split()
 
 

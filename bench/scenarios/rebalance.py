@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Grows a cluster from three brokers to six and shrinks it again, under load, with `weir cluster rebalance`.
 
 An idempotent producer writes at a steady rate with acks=all, and a consumer group reads along. The script prints how even the
@@ -26,7 +25,7 @@ from typing import Any
 
 from confluent_kafka import Consumer, Producer  # type: ignore[import-not-found, unused-ignore]
 
-RELEASE = Path(__file__).resolve().parent.parent / "target" / "release" / "weir"
+RELEASE = Path(__file__).resolve().parents[2] / "target" / "release" / "weir"
 TOPIC = "load"
 RECORD_BYTES = 1_000
 MAX_DEVIATION = 0.10
@@ -170,13 +169,13 @@ def measure(cluster: Cluster, load: Load, options: argparse.Namespace) -> bool:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py rebalance", description=__doc__)
     parser.add_argument("--weir", type=Path, default=RELEASE)
     parser.add_argument("--dir", type=Path, help="where the data goes; it needs about 4.5 times the size of all partitions")
     parser.add_argument("--partitions", type=int, default=54)
     parser.add_argument("--partition-mb", type=int, default=40, help="the size of each partition at the start")
     parser.add_argument("--rate", type=int, default=5_000, help="records of 1,000 bytes per second")
-    parser.add_argument("--seconds", type=float, default=15, help="of each measurement before the moves")
+    parser.add_argument("--seconds", type=float, default=15, help="duration of each measurement before the moves")
     parser.add_argument("--throttle", type=int, help="bytes per second [default: the brokers' setting]")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=options.dir) as name:

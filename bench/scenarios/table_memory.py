@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures the table memory of each broker for the same indexed table on three brokers and on six. Linux only."""
 
 import argparse
@@ -13,7 +12,7 @@ from one_table import RELEASE, write_rows
 
 def main() -> None:
     """Loads the table into each cluster, and queries it through every broker, which loads all replicas."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py table-memory", description=__doc__)
     parser.add_argument("--weir", type=Path, default=RELEASE)
     parser.add_argument("--rows", type=int, default=480_000)
     options = parser.parse_args()

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
-"""Measures the ways from Apache Kafka to Weir, each in turns with the least that it could cost: `weir link` and `weir adopt`.
+"""Measures both migration paths from Apache Kafka, each alternating with a lower-bound baseline: `weir link` and `weir adopt`.
 
-It starts both brokers on the loopback address, with their data in memory unless `--dir` says otherwise, and removes all at its end.
+It starts both brokers on the loopback address, with their data in memory unless `--dir` says otherwise, and cleans up afterwards.
 """
 
 import argparse
@@ -161,11 +160,11 @@ def small_segments(folder: Path, segments: int, runs: int) -> None:
 
 def main() -> None:
     """Prints a table."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench/run.py moving", description=__doc__)
     parser.add_argument("--weir", type=Path, default=servers.Weir.binary)
-    parser.add_argument("--dir", type=Path, default=paths.TMPFS, help="where the data lies")
-    parser.add_argument("--records", type=int, default=1_500_000, help="of 1,000 bytes, to catch up with")
-    parser.add_argument("--segments", type=int, default=15_000, help="small ones; Kafka has a file open for each")
+    parser.add_argument("--dir", type=Path, default=paths.TMPFS, help="data directory")
+    parser.add_argument("--records", type=int, default=1_500_000, help="number of 1,000-byte records to catch up with")
+    parser.add_argument("--segments", type=int, default=15_000, help="number of small segments; Kafka keeps a file open for each")
     parser.add_argument("--runs", type=int, default=3)
     options = parser.parse_args()
     servers.Weir.binary = options.weir
