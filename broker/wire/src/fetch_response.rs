@@ -3,7 +3,6 @@
 //! Invariant: a partition's records are never null (librdkafka fails on length −1). The frame alternates between slices
 //! of one header buffer and the parts that hold records.
 
-use bytes::BytesMut;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
@@ -144,12 +143,24 @@ impl FetchResponse {
             frame.writer.no_tagged_fields();
         }
         if version >= 16 && !self.node_endpoints.is_empty() {
-            frame.node_endpoints(&self.node_endpoints);
+            let endpoints = |field: &mut Writer| write_endpoints(field, &self.node_endpoints);
+            frame.writer.single_tagged_field(0, endpoints);
         } else {
             frame.writer.no_tagged_fields();
         }
         Ok(frame.finish()?.failed(failed))
     }
+}
+
+/// Writes the node endpoints of a Fetch, ShareFetch or ShareAcknowledge response.
+#[doc(hidden)]
+pub fn write_endpoints(out: &mut Writer, endpoints: &[NodeEndpoint]) {
+    out.structures(endpoints, |out, endpoint| {
+        out.i32(endpoint.node_id);
+        out.string(&endpoint.host);
+        out.i32(endpoint.port);
+        out.nullable_string(endpoint.rack.as_deref());
+    });
 }
 
 /// The encoded header bytes, and the positions at which records are inserted.
@@ -172,12 +183,10 @@ impl Frame {
         match &partition.aborted_transactions {
             None => writer.null_array(),
             Some(aborted) => {
-                writer.length(aborted.len());
-                for transaction in aborted {
+                writer.structures(aborted, |writer, transaction| {
                     writer.i64(transaction.producer_id);
                     writer.i64(transaction.first_offset);
-                    writer.no_tagged_fields();
-                }
+                });
             }
         }
         if version >= 11 {
@@ -213,22 +222,6 @@ impl Frame {
             }
         }
         Ok(())
-    }
-
-    fn node_endpoints(&mut self, endpoints: &[NodeEndpoint]) {
-        let mut field = Writer::new(BytesMut::new(), true);
-        field.length(endpoints.len());
-        for endpoint in endpoints {
-            field.i32(endpoint.node_id);
-            field.string(&endpoint.host);
-            field.i32(endpoint.port);
-            field.nullable_string(endpoint.rack.as_deref());
-            field.no_tagged_fields();
-        }
-        self.writer.unsigned_varint(1);
-        self.writer.unsigned_varint(0);
-        self.writer.unsigned_varint(field.bytes.len() as u32);
-        self.writer.bytes.extend_from_slice(&field.bytes);
     }
 
     fn finish(self) -> Result<Response, EncodeError> {

@@ -16,6 +16,11 @@ impl Writer {
         Self { bytes, flexible }
     }
 
+    #[doc(hidden)]
+    pub fn i8(&mut self, value: i8) {
+        self.bytes.put_i8(value);
+    }
+
     /// A big-endian 16-bit integer.
     pub fn i16(&mut self, value: i16) {
         self.bytes.put_i16(value);
@@ -53,6 +58,36 @@ impl Writer {
         } else {
             self.bytes.put_i32(length as i32);
         }
+    }
+
+    /// Writes bytes with their length.
+    #[doc(hidden)]
+    pub fn byte_array(&mut self, value: &[u8]) {
+        self.length(value.len());
+        self.bytes.put_slice(value);
+    }
+
+    /// Writes an array; `write` encodes one element.
+    #[doc(hidden)]
+    pub fn array<I>(&mut self, items: I, mut write: impl FnMut(&mut Self, I::Item))
+    where
+        I: IntoIterator<IntoIter: ExactSizeIterator>,
+    {
+        let items = items.into_iter();
+        self.length(items.len());
+        items.for_each(|item| write(self, item));
+    }
+
+    /// Writes an array of structures, and ends each with an empty tagged field section.
+    #[doc(hidden)]
+    pub fn structures<I>(&mut self, items: I, mut write: impl FnMut(&mut Self, I::Item))
+    where
+        I: IntoIterator<IntoIter: ExactSizeIterator>,
+    {
+        self.array(items, |out, item| {
+            write(out, item);
+            out.no_tagged_fields();
+        });
     }
 
     /// Writes a null array.
@@ -95,6 +130,23 @@ impl Writer {
             self.unsigned_varint(content.len() as u32);
             self.bytes.extend_from_slice(content);
         }
+    }
+
+    /// Writes a tagged field section with exactly one field. The version must be flexible.
+    #[doc(hidden)]
+    pub fn single_tagged_field(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
+        self.unsigned_varint(1);
+        self.tagged_field(tag, write);
+    }
+
+    /// Writes one field of a tagged field section whose count the caller has written.
+    #[doc(hidden)]
+    pub fn tagged_field(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
+        let mut field = Writer::new(BytesMut::new(), true);
+        write(&mut field);
+        self.unsigned_varint(tag);
+        self.unsigned_varint(field.bytes.len() as u32);
+        self.bytes.put_slice(&field.bytes);
     }
 
     /// Writes an empty tagged field section, if the version is flexible.

@@ -11,7 +11,7 @@ use super::share_state::{read_by_topic, read_structures};
 use crate::share::Refused;
 use crate::share::queue::{AcknowledgeType, Acknowledgement, Acquired};
 use crate::share::sessions::Place;
-use weir_wire::fetch_response::NodeEndpoint;
+use weir_wire::fetch_response::{NodeEndpoint, write_endpoints};
 use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
 use weir_wire::{EncodeError, Part, RequestHeader, Response, Writer, schema};
@@ -175,36 +175,25 @@ impl ShareResponse {
             .places
             .chunk_by_mut(|(one, _), (next, _)| one.0 == next.0)
             .collect();
-        out.length(topics.len());
-        for partitions in topics {
+        out.structures(topics, |out, partitions| {
             out.uuid(partitions[0].0.0);
-            out.length(partitions.len());
-            for ((_, index), partition) in partitions {
+            out.structures(partitions, |out, ((_, index), partition)| {
                 failed |= partition.not_fetched.is_some() || partition.not_acknowledged.is_some();
                 out.i32(*index);
                 if is_fetch {
-                    put_error(&mut out, partition.not_fetched.as_ref());
+                    put_error(out, partition.not_fetched.as_ref());
                 }
-                put_error(&mut out, partition.not_acknowledged.as_ref());
+                put_error(out, partition.not_acknowledged.as_ref());
                 let (leader, epoch) = partition.leader.unwrap_or_default();
                 out.i32(leader);
                 out.i32(epoch);
                 out.no_tagged_fields();
                 if is_fetch {
-                    put_records(&mut out, &mut parts, partition);
+                    put_records(out, &mut parts, partition);
                 }
-                out.no_tagged_fields();
-            }
-            out.no_tagged_fields();
-        }
-        out.length(self.endpoints.len());
-        for endpoint in &self.endpoints {
-            out.i32(endpoint.node_id);
-            out.string(&endpoint.host);
-            out.i32(endpoint.port);
-            out.nullable_string(endpoint.rack.as_deref());
-            out.no_tagged_fields();
-        }
+            });
+        });
+        write_endpoints(&mut out, &self.endpoints);
         out.no_tagged_fields();
         parts.push(Part::Bytes(out.bytes.freeze()));
         Ok(Response::from_parts(header, parts)?.failed(failed))
@@ -217,13 +206,11 @@ fn put_records(out: &mut Writer, parts: &mut Vec<Part>, partition: &mut Partitio
         parts.push(Part::Bytes(out.bytes.split().freeze()));
         parts.append(&mut partition.records);
     }
-    out.length(partition.acquired.len());
-    for acquired in &partition.acquired {
+    out.structures(&partition.acquired, |out, acquired| {
         out.i64(acquired.offsets.start);
         out.i64(acquired.offsets.end - 1);
         out.i16(acquired.deliveries);
-        out.no_tagged_fields();
-    }
+    });
 }
 
 fn put_error(out: &mut Writer, refused: Option<&Refused>) {

@@ -187,17 +187,13 @@ pub(super) fn read_structures<T>(
 }
 
 fn put_by_topic<T>(out: &mut Writer, topics: &ByTopic<T>, put: impl Fn(&mut Writer, &T)) {
-    out.length(topics.len());
-    for (topic_id, partitions) in topics {
+    out.structures(topics, |out, (topic_id, partitions)| {
         out.uuid(*topic_id);
-        out.length(partitions.len());
-        for (index, item) in partitions {
+        out.structures(partitions, |out, (index, item)| {
             out.i32(*index);
             put(out, item);
-            out.no_tagged_fields();
-        }
-        out.no_tagged_fields();
-    }
+        });
+    });
 }
 
 fn read_summary(reader: &mut Reader<'_>, version: i16) -> Result<Stored, DecodeError> {

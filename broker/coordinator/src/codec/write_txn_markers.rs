@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersResponse};
 use storage::record_batch::Marker;
 
@@ -17,7 +17,7 @@ pub const NEWEST: i16 = 2;
 /// The latest version that the generated codec supports. Both versions have the same response.
 pub const NEWEST_OF_CODEC: i16 = 1;
 /// The transaction version in which each marker bumps the producer epoch.
-const TRANSACTION_V2: u8 = 2;
+const TRANSACTION_V2: i8 = 2;
 /// Weir's tagged field for the time of the commit or abort decision. Older releases ignore it.
 const DECISION_TIME_TAG: u32 = 10_005;
 
@@ -52,7 +52,7 @@ fn read_markers(reader: &mut Reader<'_>, version: i16) -> Result<Markers, Decode
         reader.skip_tagged_fields()?;
     }
     let coordinator_epoch = reader.i32()?;
-    let bumps_epoch = version >= NEWEST && reader.i8()? >= TRANSACTION_V2 as i8;
+    let bumps_epoch = version >= NEWEST && reader.i8()? >= TRANSACTION_V2;
     let decided = reader.tagged_field(DECISION_TIME_TAG)?;
     Ok(Markers {
         marker: Marker {
@@ -73,10 +73,10 @@ pub fn encode_request(frame: &mut BytesMut, markers: &Markers) {
     out.length(1);
     out.i64(markers.marker.producer_id);
     out.i16(markers.marker.producer_epoch);
-    out.bytes.put_u8(markers.marker.commits.into());
+    out.i8(markers.marker.commits.into());
     put_partitions(&mut out, &markers.partitions);
     out.i32(markers.marker.coordinator_epoch);
-    out.bytes.put_u8(if markers.bumps_epoch { TRANSACTION_V2 } else { 0 });
+    out.i8(if markers.bumps_epoch { TRANSACTION_V2 } else { 0 });
     let field = |ms: i64| (DECISION_TIME_TAG as i32, Bytes::copy_from_slice(&ms.to_be_bytes()));
     out.tagged_fields(&markers.decided_ms.map(field).into_iter().collect());
     out.no_tagged_fields();

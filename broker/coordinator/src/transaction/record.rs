@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::state::{Partitions, Producer, Status, Transaction};
 use crate::machine::{Reader, RecordError};
@@ -48,7 +48,7 @@ pub(super) fn value(stored: &Transaction) -> Bytes {
     out.i64(stored.producer.id);
     out.i16(stored.producer.epoch);
     out.i32(stored.timeout_ms);
-    out.bytes.put_u8(stored.status as u8);
+    out.i8(stored.status as i8);
     match stored.status {
         Status::Empty => out.null_array(),
         _ => put_partitions(&mut out, &stored.partitions),
@@ -73,14 +73,10 @@ pub(super) fn value(stored: &Transaction) -> Bytes {
 
 /// Encodes partitions by topic, in the format shared by records and requests.
 pub(crate) fn put_partitions(out: &mut Writer, partitions: &Partitions) {
-    let topics = super::by_topic(partitions);
-    out.length(topics.len());
-    for (topic, indexes) in topics {
+    out.structures(super::by_topic(partitions), |out, (topic, indexes)| {
         out.string(topic);
-        out.length(indexes.len());
-        indexes.into_iter().for_each(|index| out.i32(index));
-        out.no_tagged_fields();
-    }
+        out.array(indexes, Writer::i32);
+    });
 }
 
 /// Returns the transactional id; `None` for a record type of a newer Kafka version.

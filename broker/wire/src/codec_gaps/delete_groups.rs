@@ -26,13 +26,11 @@ pub fn encode(header: &RequestHeader, body: &DeleteGroupsResponse) -> Result<Res
     }
     let mut out = Writer::new(BytesMut::new(), true);
     out.i32(body.throttle_time_ms);
-    out.length(body.results.len());
-    for result in &body.results {
+    out.structures(&body.results, |out, result| {
         out.string(&result.group_id);
         out.i16(result.error_code);
         out.nullable_string(None);
-        out.no_tagged_fields();
-    }
+    });
     out.no_tagged_fields();
     Response::from_parts(header, vec![Part::Bytes(out.bytes.freeze())])
 }

@@ -1,6 +1,6 @@
 //! DescribeLogDirs 5: the request is unchanged from version 4, and the response adds a cordoned flag per directory.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::reader::DecodeError;
@@ -31,23 +31,21 @@ pub fn encode(
     for (index, result) in body.results.iter().enumerate() {
         out.i16(result.error_code);
         out.string(&result.log_dir);
-        out.length(result.topics.len());
-        for topic in &result.topics {
+        out.structures(&result.topics, |out, topic| {
             out.string(&topic.name);
             out.length(topic.partitions.len());
             for partition in &topic.partitions {
                 out.i32(partition.partition_index);
                 out.i64(partition.partition_size);
                 out.i64(partition.offset_lag);
-                out.bytes.put_u8(u8::from(partition.is_future_key));
+                out.i8(partition.is_future_key.into());
                 out.tagged_fields(&partition.unknown_tagged_fields);
             }
-            out.no_tagged_fields();
-        }
+        });
         out.i64(result.total_bytes);
         out.i64(result.usable_bytes);
         let is_cordoned = cordoned.get(index) == Some(&true);
-        out.bytes.put_u8(u8::from(is_cordoned));
+        out.i8(is_cordoned.into());
         out.tagged_fields(&result.unknown_tagged_fields);
     }
     out.no_tagged_fields();

@@ -75,37 +75,32 @@ pub fn encode(header: &RequestHeader, groups: &[Group]) -> Result<Response, Enco
     let mut out = Writer::new(BytesMut::new(), true);
     let throttle_time_ms = 0;
     out.i32(throttle_time_ms);
-    out.length(groups.len());
-    for group in groups {
+    out.structures(groups, |out, group| {
         out.string(&group.id);
         let topics = group.topics.as_deref().unwrap_or_default();
-        out.length(topics.len());
-        for topic in topics {
+        out.structures(topics, |out, topic| {
             out.string(&topic.name);
             out.uuid(topic.id);
-            out.length(topic.partitions.len());
-            for partition in &topic.partitions {
+            out.structures(&topic.partitions, |out, partition| {
                 out.i32(partition.index);
                 out.i64(partition.start_offset);
                 out.i32(partition.leader_epoch);
                 if header.api_version > MAX_CODEC_VERSION {
                     out.i64(partition.lag);
                 }
-                write_error_and_tags(&mut out, partition.error.as_ref());
-            }
-            out.no_tagged_fields();
-        }
+                write_error(out, partition.error.as_ref());
+            });
+        });
         let error = group.topics.as_ref().err().map(|error| (*error, error.to_string()));
-        write_error_and_tags(&mut out, error.as_ref());
-    }
+        write_error(out, error.as_ref());
+    });
     out.no_tagged_fields();
     Response::from_parts(header, vec![Part::Bytes(out.bytes.freeze())])
 }
 
-fn write_error_and_tags(out: &mut Writer, error: Option<&(ResponseError, String)>) {
+fn write_error(out: &mut Writer, error: Option<&(ResponseError, String)>) {
     out.i16(error.map_or(0, |(error, _)| error.code()));
     // Kafka sends a null message with GROUP_AUTHORIZATION_FAILED.
     let error = error.filter(|(error, _)| *error != ResponseError::GroupAuthorizationFailed);
     out.nullable_string(error.map(|(_, message)| message.as_str()));
-    out.no_tagged_fields();
 }

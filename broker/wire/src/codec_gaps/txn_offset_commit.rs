@@ -87,17 +87,13 @@ pub fn encode(header: &RequestHeader, body: &OffsetCommitResponse) -> Result<Res
     }
     let mut out = Writer::new(BytesMut::new(), true);
     out.i32(body.throttle_time_ms);
-    out.length(body.topics.len());
-    for topic in &body.topics {
+    out.structures(&body.topics, |out, topic| {
         out.uuid(topic.topic_id);
-        out.length(topic.partitions.len());
-        for partition in &topic.partitions {
+        out.structures(&topic.partitions, |out, partition| {
             out.i32(partition.partition_index);
             out.i16(partition.error_code);
-            out.no_tagged_fields();
-        }
-        out.no_tagged_fields();
-    }
+        });
+    });
     out.no_tagged_fields();
     Response::from_parts(header, vec![Part::Bytes(out.bytes.freeze())])
 }

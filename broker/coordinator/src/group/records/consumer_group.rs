@@ -16,11 +16,9 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
+use weir_wire::Writer;
 
-use super::writer::{
-    put_compact_array, put_compact_bytes, put_compact_string, put_nullable_compact_string, put_tag, put_unsigned_varint,
-};
 use super::{Part, check_name};
 use crate::group::assigned::epochs::{MemberState, TargetEpoch};
 use crate::group::classic::member::Protocol;
@@ -31,12 +29,11 @@ use crate::group::topics::{TopicPartition, by_topic};
 use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
-const NO_TAGS: u32 = 0;
 
 // The states of a member.
-const STABLE: u8 = 0;
-const REVOKING: u8 = 1;
-const WAITING: u8 = 2;
+const STABLE: i8 = 0;
+const REVOKING: i8 = 1;
+const WAITING: i8 = 2;
 
 /// A decoded value of a consumer group record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,36 +133,35 @@ pub(crate) fn target_epoch_value(targets: TargetEpoch) -> Bytes {
 
 /// Encodes the value of [`Part::Epoch`]; `tagged` is the metadata hash.
 pub(crate) fn epoch_value(epoch: i32, tagged: i64) -> Bytes {
-    encode_value(|buffer| {
-        buffer.put_i32(epoch);
+    encode_value(|out| {
+        out.i32(epoch);
         match tagged {
-            0 => put_unsigned_varint(buffer, NO_TAGS),
-            _ => put_tag(buffer, |field| field.put_i64(tagged)),
+            0 => out.no_tagged_fields(),
+            _ => out.single_tagged_field(0, |field| field.i64(tagged)),
         }
     })
 }
 
 /// The value of [`Part::Member`].
 pub(crate) fn member_value(profile: &Profile) -> Bytes {
-    encode_value(|buffer| {
-        put_nullable_compact_string(buffer, profile.instance_id.as_deref());
-        put_nullable_compact_string(buffer, profile.rack_id.as_deref());
-        put_compact_string(buffer, &profile.client_id);
-        put_compact_string(buffer, &profile.client_host);
-        put_names(buffer, &profile.subscription.topics);
-        put_compact_string(buffer, &profile.subscription.regex);
-        buffer.put_i32(profile.rebalance_timeout_ms);
-        put_nullable_compact_string(buffer, profile.assignor.as_deref());
-        put_tag(buffer, |field| {
-            field.put_u8(profile.classic.is_some().into());
+    encode_value(|out| {
+        out.nullable_string(profile.instance_id.as_deref());
+        out.nullable_string(profile.rack_id.as_deref());
+        out.string(&profile.client_id);
+        out.string(&profile.client_host);
+        put_names(out, &profile.subscription.topics);
+        out.string(&profile.subscription.regex);
+        out.i32(profile.rebalance_timeout_ms);
+        out.nullable_string(profile.assignor.as_deref());
+        out.single_tagged_field(0, |field| {
+            field.i8(profile.classic.is_some().into());
             if let Some(classic) = &profile.classic {
-                field.put_i32(classic.session_timeout_ms);
-                put_compact_array(field, &classic.protocols, |field, protocol| {
-                    put_compact_string(field, &protocol.name);
-                    put_compact_bytes(field, &protocol.metadata);
-                    put_unsigned_varint(field, NO_TAGS);
+                field.i32(classic.session_timeout_ms);
+                field.structures(&classic.protocols, |field, protocol| {
+                    field.string(&protocol.name);
+                    field.byte_array(&protocol.metadata);
                 });
-                put_unsigned_varint(field, NO_TAGS);
+                field.no_tagged_fields();
             }
         });
     })
@@ -173,61 +169,61 @@ pub(crate) fn member_value(profile: &Profile) -> Bytes {
 
 /// The value of [`Part::Target`].
 pub(crate) fn target_value(target: &[TopicPartition]) -> Bytes {
-    encode_value(|buffer| {
-        let topics = by_topic(target.iter().copied());
-        put_compact_array(buffer, &topics, |buffer, (topic, partitions)| {
-            buffer.put_slice(topic.as_bytes());
-            put_compact_array(buffer, partitions, |buffer, partition| buffer.put_i32(*partition));
-            put_unsigned_varint(buffer, NO_TAGS);
-        });
-        put_unsigned_varint(buffer, NO_TAGS);
+    encode_value(|out| {
+        put_partitions(out, target);
+        out.no_tagged_fields();
     })
 }
 
 /// The value of [`Part::Current`].
 pub(crate) fn current_value(current: &CurrentAssignment) -> Bytes {
-    encode_value(|buffer| {
-        buffer.put_i32(current.epoch);
-        buffer.put_i32(current.previous_epoch);
-        buffer.put_u8(match current.state {
+    encode_value(|out| {
+        out.i32(current.epoch);
+        out.i32(current.previous_epoch);
+        out.i8(match current.state {
             MemberState::Stable => STABLE,
             MemberState::Revoking => REVOKING,
             MemberState::Waiting => WAITING,
         });
         for owned in [&current.assigned, &current.revoking] {
             let topics: Vec<_> = owned.entries().chunk_by(|one, next| one.0.0 == next.0.0).collect();
-            put_compact_array(buffer, &topics, |buffer, topic| {
-                buffer.put_slice(topic[0].0.0.as_bytes());
-                put_compact_array(buffer, topic, |buffer, ((_, partition), _)| buffer.put_i32(*partition));
-                put_tag(buffer, |field| {
-                    put_compact_array(field, topic, |field, (_, epoch)| field.put_i32(*epoch));
-                });
+            out.array(topics, |out, topic| {
+                out.uuid(topic[0].0.0);
+                out.array(topic, |out, ((_, partition), _)| out.i32(*partition));
+                out.single_tagged_field(0, |field| field.array(topic, |field, (_, epoch)| field.i32(*epoch)));
             });
         }
-        put_unsigned_varint(buffer, NO_TAGS);
+        out.no_tagged_fields();
     })
 }
 
 /// The value of [`Part::Regex`].
 pub(crate) fn regex_value(resolved: &ResolvedRegex) -> Bytes {
-    encode_value(|buffer| {
-        put_names(buffer, &resolved.topics);
-        buffer.put_i64(resolved.metadata_offset);
-        buffer.put_i64(resolved.resolved_ms);
-        put_unsigned_varint(buffer, NO_TAGS);
+    encode_value(|out| {
+        put_names(out, &resolved.topics);
+        out.i64(resolved.metadata_offset);
+        out.i64(resolved.resolved_ms);
+        out.no_tagged_fields();
     })
 }
 
 /// Encodes a value. Copies it into an exactly sized buffer, because values stay in memory.
-pub(crate) fn encode_value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
-    let mut buffer = BytesMut::with_capacity(256);
-    buffer.put_i16(VERSION);
-    put_fields(&mut buffer);
-    Bytes::copy_from_slice(&buffer)
+pub(crate) fn encode_value(put_fields: impl FnOnce(&mut Writer)) -> Bytes {
+    let mut out = Writer::new(BytesMut::with_capacity(256), true);
+    out.i16(VERSION);
+    put_fields(&mut out);
+    Bytes::copy_from_slice(&out.bytes)
 }
 
-pub(super) fn put_names(buffer: &mut BytesMut, names: &[Arc<str>]) {
-    put_compact_array(buffer, names, |buffer, name| put_compact_string(buffer, name));
+pub(super) fn put_names(out: &mut Writer, names: &[Arc<str>]) {
+    out.array(names, |out, name| out.string(name));
+}
+
+pub(super) fn put_partitions(out: &mut Writer, partitions: &[TopicPartition]) {
+    out.structures(by_topic(partitions.iter().copied()), |out, (topic, indexes)| {
+        out.uuid(topic);
+        out.array(indexes, Writer::i32);
+    });
 }
 
 pub(super) fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, RecordError> {
@@ -291,7 +287,7 @@ fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, Recor
 fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, RecordError> {
     let epoch = reader.int32("member epoch")?;
     let previous_epoch = reader.int32("previous epoch")?;
-    let state = reader.take("state", 1)?[0];
+    let state = reader.take("state", 1)?[0].cast_signed();
     let assigned = read_partitions(reader, epoch.max(0))?;
     let revoking = read_partitions(reader, epoch.max(0))?;
     // For an unknown state of a newer Kafka version, derive the state from the member's partitions.

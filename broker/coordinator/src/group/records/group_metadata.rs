@@ -9,10 +9,10 @@
 //!   v4   the same, flexible
 //! ```
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
+use weir_wire::Writer;
 
-use super::check_name;
-use super::writer::{put_bytes, put_nullable_string, put_string};
+use super::{Part, check_name};
 use crate::machine::{Reader, RecordError};
 
 const RECORD: &str = "GroupMetadataValue";
@@ -50,34 +50,30 @@ pub(crate) struct MemberMetadata {
 
 /// The key of a classic group's metadata.
 pub(crate) fn metadata_key(group: &str) -> Bytes {
-    let mut buffer = BytesMut::with_capacity(4 + group.len());
-    buffer.put_i16(2);
-    put_string(&mut buffer, group);
-    buffer.freeze()
+    Part::Classic.key(group)
 }
 
 impl GroupMetadata {
     /// The value as Kafka 4.3 writes it. Every name is bounded by `MAX_NAME_BYTES`.
     pub(crate) fn encode(&self) -> Bytes {
-        let mut buffer = BytesMut::new();
-        buffer.put_i16(WRITTEN_VERSION);
-        put_string(&mut buffer, &self.protocol_type);
-        buffer.put_i32(self.generation);
-        put_nullable_string(&mut buffer, self.protocol.as_deref());
-        put_nullable_string(&mut buffer, self.leader.as_deref());
-        buffer.put_i64(self.state_timestamp_ms.unwrap_or(NO_TIMESTAMP));
-        buffer.put_i32(i32::try_from(self.members.len()).expect("group.max.size is an i32"));
-        for member in &self.members {
-            put_string(&mut buffer, &member.member_id);
-            put_nullable_string(&mut buffer, member.instance_id.as_deref());
-            put_string(&mut buffer, &member.client_id);
-            put_string(&mut buffer, &member.client_host);
-            buffer.put_i32(member.rebalance_timeout_ms);
-            buffer.put_i32(member.session_timeout_ms);
-            put_bytes(&mut buffer, &member.subscription);
-            put_bytes(&mut buffer, &member.assignment);
-        }
-        buffer.freeze()
+        let mut out = Writer::new(BytesMut::new(), false);
+        out.i16(WRITTEN_VERSION);
+        out.string(&self.protocol_type);
+        out.i32(self.generation);
+        out.nullable_string(self.protocol.as_deref());
+        out.nullable_string(self.leader.as_deref());
+        out.i64(self.state_timestamp_ms.unwrap_or(NO_TIMESTAMP));
+        out.structures(&self.members, |out, member| {
+            out.string(&member.member_id);
+            out.nullable_string(member.instance_id.as_deref());
+            out.string(&member.client_id);
+            out.string(&member.client_host);
+            out.i32(member.rebalance_timeout_ms);
+            out.i32(member.session_timeout_ms);
+            out.byte_array(&member.subscription);
+            out.byte_array(&member.assignment);
+        });
+        out.bytes.freeze()
     }
 
     /// Reads a value of any version.

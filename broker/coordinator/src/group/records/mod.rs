@@ -11,10 +11,11 @@ mod group_metadata;
 mod offset_commit;
 mod part;
 pub(crate) mod share_group;
-mod writer;
 
 #[cfg(test)]
 mod tests;
+
+use bytes::{BufMut, BytesMut};
 
 use super::config::MAX_NAME_BYTES;
 use crate::machine::{Reader, RecordError};
@@ -26,7 +27,6 @@ pub(crate) use consumer_group::{
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
 pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};
 pub(crate) use part::Part;
-pub(crate) use writer::{put_string, put_unsigned_varint};
 
 /// A decoded record key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,6 +63,12 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
             part,
         })),
     }
+}
+
+/// Writes a name with an i16 length. Unlike `Writer::string` it never truncates, which could turn one key into another.
+pub(crate) fn put_string(buffer: &mut BytesMut, text: &str) {
+    buffer.put_i16(i16::try_from(text.len()).expect("names are checked against MAX_NAME_BYTES when read"));
+    buffer.put_slice(text.as_bytes());
 }
 
 /// Checks that a name fits in a record's string, because it will be written again.

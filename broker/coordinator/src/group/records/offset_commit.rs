@@ -12,8 +12,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
+use weir_wire::Writer;
 
-use super::writer::{put_compact_string, put_string, put_unsigned_varint};
+use super::put_string;
 use crate::group::offsets::CommittedOffset;
 use crate::machine::{Reader, RecordError};
 
@@ -34,32 +35,34 @@ pub(crate) fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
 /// Encodes the value as Kafka 4.3 does: version 4, or version 1 if the commit has its own expiry. In version 1 the
 /// metadata must be at most `MAX_NAME_BYTES` long.
 pub(crate) fn offset_value(offset: &CommittedOffset) -> Bytes {
-    let mut buffer = BytesMut::with_capacity(48 + offset.metadata.len());
+    let flexible = offset.expire_timestamp_ms.is_none();
+    let mut out = Writer::new(BytesMut::with_capacity(48 + offset.metadata.len()), flexible);
     match offset.expire_timestamp_ms {
         Some(expire_timestamp_ms) => {
-            buffer.put_i16(1);
-            buffer.put_i64(offset.offset);
-            put_string(&mut buffer, &offset.metadata);
-            buffer.put_i64(offset.commit_timestamp_ms);
-            buffer.put_i64(expire_timestamp_ms);
+            out.i16(1);
+            out.i64(offset.offset);
+            out.string(&offset.metadata);
+            out.i64(offset.commit_timestamp_ms);
+            out.i64(expire_timestamp_ms);
         }
         None => {
-            buffer.put_i16(4);
-            buffer.put_i64(offset.offset);
-            buffer.put_i32(offset.leader_epoch);
-            put_compact_string(&mut buffer, &offset.metadata);
-            buffer.put_i64(offset.commit_timestamp_ms);
+            out.i16(4);
+            out.i64(offset.offset);
+            out.i32(offset.leader_epoch);
+            // Metadata may exceed the length at which `string` truncates.
+            out.byte_array(offset.metadata.as_bytes());
+            out.i64(offset.commit_timestamp_ms);
             if offset.topic_id.is_nil() {
-                put_unsigned_varint(&mut buffer, 0);
+                out.no_tagged_fields();
             } else {
-                put_unsigned_varint(&mut buffer, 1);
-                put_unsigned_varint(&mut buffer, TAG_TOPIC_ID);
-                put_unsigned_varint(&mut buffer, 16);
-                buffer.put_slice(offset.topic_id.as_bytes());
+                out.unsigned_varint(1);
+                out.unsigned_varint(TAG_TOPIC_ID);
+                out.unsigned_varint(16);
+                out.uuid(offset.topic_id);
             }
         }
     }
-    buffer.freeze()
+    out.bytes.freeze()
 }
 
 /// Decodes a value of any version. `record_offset` is the record's offset in the log.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::put_string;
 use super::share_group::SharePart;
-use super::writer::put_string;
 use crate::group::streams::records::StreamsPart;
 use crate::machine::{Reader, RecordError};
 

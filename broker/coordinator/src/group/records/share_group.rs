@@ -13,22 +13,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use uuid::Uuid;
+use weir_wire::Writer;
 
 use super::consumer_group::{
-    encode_value, format_partitions, put_names, read_name, read_names, read_partitions, read_target_epoch,
+    encode_value, format_partitions, put_names, put_partitions, read_name, read_names, read_partitions,
+    read_target_epoch,
 };
-use super::writer::{put_compact_array, put_compact_string, put_nullable_compact_string, put_unsigned_varint};
 use crate::group::assigned::epochs::TargetEpoch;
 use crate::group::share::{CurrentAssignment, Profile, StatePartitions, TopicEntry};
-use crate::group::topics::{TopicPartition, by_topic};
+use crate::group::topics::TopicPartition;
 use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
-const NO_TAGS: u32 = 0;
 /// Share group members are always stable.
-const STABLE: u8 = 0;
+const STABLE: i8 = 0;
 
 /// Identifies one record of a share group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -176,64 +176,51 @@ impl fmt::Display for ShareValue {
 
 /// Encodes the value of [`SharePart::Epoch`]. Target assignments use the consumer group's encoders.
 pub(crate) fn epoch_value(epoch: i32, metadata_hash: i64) -> Bytes {
-    encode_value(|buffer| {
-        buffer.put_i32(epoch);
-        buffer.put_i64(metadata_hash);
-        put_unsigned_varint(buffer, NO_TAGS);
+    encode_value(|out| {
+        out.i32(epoch);
+        out.i64(metadata_hash);
+        out.no_tagged_fields();
     })
 }
 
 /// The value of [`SharePart::Member`].
 pub(crate) fn member_value(profile: &Profile) -> Bytes {
-    encode_value(|buffer| {
-        put_nullable_compact_string(buffer, profile.rack_id.as_deref());
-        put_compact_string(buffer, &profile.client_id);
-        put_compact_string(buffer, &profile.client_host);
-        put_names(buffer, &profile.topics);
-        put_unsigned_varint(buffer, NO_TAGS);
+    encode_value(|out| {
+        out.nullable_string(profile.rack_id.as_deref());
+        out.string(&profile.client_id);
+        out.string(&profile.client_host);
+        put_names(out, &profile.topics);
+        out.no_tagged_fields();
     })
 }
 
 /// The value of [`SharePart::Current`].
 pub(crate) fn current_value(current: &CurrentAssignment) -> Bytes {
-    encode_value(|buffer| {
-        buffer.put_i32(current.epoch);
-        buffer.put_i32(current.previous_epoch);
-        buffer.put_u8(STABLE);
-        let topics = by_topic(current.assigned.iter().copied());
-        put_compact_array(buffer, &topics, |buffer, (id, partitions)| {
-            put_topic(buffer, id, None, Some(partitions));
-        });
-        put_unsigned_varint(buffer, NO_TAGS);
+    encode_value(|out| {
+        out.i32(current.epoch);
+        out.i32(current.previous_epoch);
+        out.i8(STABLE);
+        put_partitions(out, &current.assigned);
+        out.no_tagged_fields();
     })
 }
 
 /// The value of [`SharePart::States`].
 pub(crate) fn states_value(states: &StatePartitions) -> Bytes {
-    encode_value(|buffer| {
+    encode_value(|out| {
         for list in [&states.initializing, &states.initialized] {
-            put_compact_array(buffer, &Vec::from_iter(list), |buffer, (id, listed)| {
-                let partitions: Vec<i32> = listed.partitions.iter().copied().collect();
-                put_topic(buffer, id, Some(&listed.name), Some(&partitions));
+            out.structures(list, |out, (id, topic)| {
+                out.uuid(*id);
+                out.string(&topic.name);
+                out.array(topic.partitions.iter().copied(), Writer::i32);
             });
         }
-        put_compact_array(buffer, &Vec::from_iter(&states.deleting), |buffer, (id, name)| {
-            put_topic(buffer, id, Some(name), None);
+        out.structures(&states.deleting, |out, (id, name)| {
+            out.uuid(*id);
+            out.string(name);
         });
-        put_unsigned_varint(buffer, NO_TAGS);
+        out.no_tagged_fields();
     })
-}
-
-/// Writes a topic id, followed by the name and partitions if given.
-fn put_topic(buffer: &mut BytesMut, id: &Uuid, name: Option<&str>, partitions: Option<&[i32]>) {
-    buffer.put_slice(id.as_bytes());
-    if let Some(name) = name {
-        put_compact_string(buffer, name);
-    }
-    if let Some(partitions) = partitions {
-        put_compact_array(buffer, partitions, |buffer, partition| buffer.put_i32(*partition));
-    }
-    put_unsigned_varint(buffer, NO_TAGS);
 }
 
 fn read_topic_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, TopicEntry>, RecordError> {

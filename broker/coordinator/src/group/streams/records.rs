@@ -15,15 +15,16 @@
 use std::fmt;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use client::DecodeError;
 use client::reader::Reader;
 use client::streams::{self as wire, Assignment, Field, KeyValue, TaskIds};
+use weir_wire::Writer;
 
 use super::member::{CurrentAssignment, OwnedTasks, Profile, Role, Task, Tasks};
 use super::topology::Topology;
 use crate::group::assigned::epochs::{MemberState, TargetEpoch};
-use crate::group::records::{encode_value, put_unsigned_varint};
+use crate::group::records::encode_value;
 use crate::machine::RecordError;
 
 const VERSION: i16 = 0;
@@ -284,7 +285,7 @@ pub(super) fn assignment<'a>(tasks: impl Iterator<Item = &'a (Role, Task)> + Clo
 }
 
 pub(super) fn topology_value(topology: &Topology) -> Bytes {
-    encode_value(|out| topology.spec().write(out))
+    encode_value(|out| topology.spec().write(&mut out.bytes))
 }
 
 pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
@@ -293,38 +294,42 @@ pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
         vec![KeyValue { key, value }]
     });
     encode_value(|out| {
-        epoch.number.write(out);
-        epoch.metadata_hash.write(out);
-        out.put_u8(u8::from(epoch.ready_topology.is_some()) + u8::from(settings.is_some()));
-        epoch.ready_topology.inspect(|ready| put_tagged(out, 0, ready));
-        settings.inspect(|settings| put_tagged(out, 1, settings));
+        out.i32(epoch.number);
+        out.i64(epoch.metadata_hash);
+        out.unsigned_varint(u32::from(epoch.ready_topology.is_some()) + u32::from(settings.is_some()));
+        if let Some(ready) = epoch.ready_topology {
+            out.tagged_field(0, |field| field.i32(ready));
+        }
+        if let Some(settings) = settings {
+            out.tagged_field(1, |field| settings.write(&mut field.bytes));
+        }
     })
 }
 
 pub(super) fn member_value(profile: &Profile) -> Bytes {
     encode_value(|out| {
-        profile.instance_id.write(out);
-        profile.rack_id.write(out);
-        profile.client_id.write(out);
-        profile.client_host.write(out);
-        profile.rebalance_timeout_ms.write(out);
-        profile.topology_epoch.write(out);
-        profile.process_id.write(out);
-        profile.endpoint.write(out);
-        profile.tags.write(out);
-        out.put_u8(0);
+        out.nullable_string(profile.instance_id.as_deref());
+        out.nullable_string(profile.rack_id.as_deref());
+        out.string(&profile.client_id);
+        out.string(&profile.client_host);
+        out.i32(profile.rebalance_timeout_ms);
+        out.i32(profile.topology_epoch);
+        out.string(&profile.process_id);
+        profile.endpoint.write(&mut out.bytes);
+        profile.tags.write(&mut out.bytes);
+        out.no_tagged_fields();
     })
 }
 
 pub(super) fn target_value(target: &Tasks, topology: &Topology) -> Bytes {
-    encode_value(|out| assignment(target.iter(), topology).write(out))
+    encode_value(|out| assignment(target.iter(), topology).write(&mut out.bytes))
 }
 
 pub(super) fn current_value(current: &CurrentAssignment, topology: &Topology) -> Bytes {
     encode_value(|out| {
-        current.epoch.write(out);
-        current.previous_epoch.write(out);
-        out.put_i8(match current.state {
+        out.i32(current.epoch);
+        out.i32(current.previous_epoch);
+        out.i8(match current.state {
             MemberState::Stable => STABLE,
             MemberState::Revoking => REVOKING,
             MemberState::Waiting => WAITING,
@@ -333,24 +338,17 @@ pub(super) fn current_value(current: &CurrentAssignment, topology: &Topology) ->
             let active = topology.task_ids(owned.keys(), Role::Active);
             // Active tasks come first.
             let mut epochs = owned.values().copied();
-            put_unsigned_varint(out, active.len() as u32 + 1);
-            for list in &active {
-                list.subtopology_id.write(out);
-                list.partitions.write(out);
-                out.put_u8(1);
-                put_tagged(out, 0, &epochs.by_ref().take(list.partitions.len()).collect::<Vec<_>>());
-            }
-            topology.task_ids(owned.keys(), Role::Standby).write(out);
-            Vec::<TaskIds>::new().write(out);
+            out.array(active, |out, list| {
+                let epochs = epochs.by_ref().take(list.partitions.len());
+                out.string(&list.subtopology_id);
+                out.array(list.partitions, Writer::i32);
+                out.single_tagged_field(0, |field| field.array(epochs, Writer::i32));
+            });
+            topology.task_ids(owned.keys(), Role::Standby).write(&mut out.bytes);
+            Vec::<TaskIds>::new().write(&mut out.bytes);
         }
-        out.put_u8(0);
+        out.no_tagged_fields();
     })
-}
-
-fn put_tagged(out: &mut BytesMut, tag: u8, field: &impl Field) {
-    out.put_u8(tag);
-    put_unsigned_varint(out, field.size() as u32);
-    field.write(out);
 }
 
 /// Reads the tagged fields at the end of a structure, and returns tags 0 and 1.

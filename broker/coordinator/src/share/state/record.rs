@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::fence::OrderId;
 use super::partition_state::{Span, Stored, Summary, UNSET, merged_spans};
@@ -76,14 +76,12 @@ pub(crate) fn value(snapshot: &Snapshot) -> Bytes {
 
 /// Encodes state batches, which have the same format in records and requests.
 pub(crate) fn put_spans(out: &mut Writer, spans: &[Span]) {
-    out.length(spans.len());
-    for span in spans {
+    out.structures(spans, |out, span| {
         out.i64(span.first);
         out.i64(span.last);
-        out.bytes.put_i8(span.state);
+        out.i8(span.state);
         out.i16(span.deliveries);
-        out.no_tagged_fields();
-    }
+    });
 }
 
 /// Returns `None` for a record type of a newer Kafka version.
