@@ -3,7 +3,7 @@
 //! Invariant: never panics and never allocates for a length or count that the frame cannot hold. Strings and bytes are
 //! slices of the frame, without copying.
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
@@ -68,100 +68,57 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    fn ensure_remaining(&self, needed: usize) -> Result<(), DecodeError> {
-        let left = self.bytes.len();
-        if left < needed {
-            Err(DecodeError::Truncated { needed, left })
-        } else {
-            Ok(())
-        }
+    fn take(&mut self, length: usize) -> Result<Bytes, DecodeError> {
+        remaining_after(self.bytes, length)?;
+        Ok(self.bytes.split_to(length))
     }
 
     /// A boolean: any byte but 0 is true.
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
-        self.ensure_remaining(1)?;
-        Ok(self.bytes.get_u8() != 0)
+        Ok(self.i8()? != 0)
     }
 
     /// An 8-bit integer.
     #[inline]
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
-        self.ensure_remaining(1)?;
-        Ok(self.bytes.get_i8())
+        self.bytes.try_get_i8().map_err(truncated)
     }
 
     /// A big-endian 16-bit integer.
     #[inline]
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
-        self.ensure_remaining(2)?;
-        Ok(self.bytes.get_i16())
+        self.bytes.try_get_i16().map_err(truncated)
     }
 
     /// A big-endian 32-bit integer.
     #[inline]
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
-        self.ensure_remaining(4)?;
-        Ok(self.bytes.get_i32())
+        self.bytes.try_get_i32().map_err(truncated)
     }
 
     /// A big-endian 64-bit integer.
     #[inline]
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
-        self.ensure_remaining(8)?;
-        Ok(self.bytes.get_i64())
+        self.bytes.try_get_i64().map_err(truncated)
     }
 
     /// A UUID: 16 bytes.
     #[inline]
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
-        self.ensure_remaining(16)?;
-        let mut uuid = [0; 16];
-        self.bytes.copy_to_slice(&mut uuid);
-        Ok(Uuid::from_bytes(uuid))
+        self.bytes.try_get_u128().map(Uuid::from_u128).map_err(truncated)
     }
 
     /// An unsigned varint of at most 32 bits.
     #[inline]
     pub fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
-        let mut value = 0u32;
-        for shift in [0, 7, 14, 21, 28] {
-            self.ensure_remaining(1)?;
-            let byte = self.bytes.get_u8();
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(DecodeError::VarintTooLong)
-    }
-
-    /// Reads a length prefix; `None` means null. In non-flexible versions it is an i16 if `i16_length`, else an i32.
-    #[inline]
-    fn length(&mut self, i16_length: bool) -> Result<Option<usize>, DecodeError> {
-        let length = if self.flexible {
-            i64::from(self.unsigned_varint()?) - 1
-        } else if i16_length {
-            i64::from(self.i16()?)
-        } else {
-            i64::from(self.i32()?)
-        };
-        match length {
-            -1 => Ok(None),
-            length => usize::try_from(length)
-                .map(Some)
-                .map_err(|_| DecodeError::NegativeLength(length as i32)),
-        }
+        read_varint(self.bytes)
     }
 
     /// A string or null.
     pub fn nullable_string(&mut self) -> Result<Option<StrBytes>, DecodeError> {
-        let Some(length) = self.length(true)? else {
-            return Ok(None);
-        };
-        self.ensure_remaining(length)?;
-        StrBytes::from_utf8(self.bytes.split_to(length))
-            .map(Some)
-            .map_err(|_| DecodeError::NotUtf8)
+        let length = read_length(self.bytes, self.flexible, true)?;
+        let read = |length| StrBytes::from_utf8(self.take(length)?).map_err(|_| DecodeError::NotUtf8);
+        length.map(read).transpose()
     }
 
     pub fn string(&mut self) -> Result<StrBytes, DecodeError> {
@@ -171,24 +128,14 @@ impl<'a> Reader<'a> {
     /// Bytes or null.
     #[inline]
     pub fn nullable_bytes(&mut self) -> Result<Option<Bytes>, DecodeError> {
-        let Some(length) = self.length(false)? else {
-            return Ok(None);
-        };
-        self.ensure_remaining(length)?;
-        Ok(Some(self.bytes.split_to(length)))
+        let length = read_length(self.bytes, self.flexible, false)?;
+        length.map(|length| self.take(length)).transpose()
     }
 
     /// Reads a nullable array's length, and checks that as many elements of `min_size` bytes fit in the frame.
     #[inline]
     pub fn nullable_count(&mut self, min_size: usize) -> Result<Option<usize>, DecodeError> {
-        let Some(count) = self.length(false)? else {
-            return Ok(None);
-        };
-        let limit = self.remaining() / min_size.max(1);
-        if count > limit {
-            return Err(DecodeError::TooManyElements { count, limit });
-        }
-        Ok(Some(count))
+        read_count(self.bytes, self.flexible, min_size)
     }
 
     /// Like [`Reader::nullable_count`], but rejects null.
@@ -197,33 +144,106 @@ impl<'a> Reader<'a> {
         self.nullable_count(min_size)?.ok_or(DecodeError::NegativeLength(-1))
     }
 
+    /// Reads an array of structures of at least `min_size` bytes each, and skips their tagged fields.
+    #[doc(hidden)]
+    pub fn structures<T>(
+        &mut self,
+        min_size: usize,
+        mut read: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        (0..self.count(min_size)?)
+            .map(|_| read(self).and_then(|item| self.skip_tagged_fields().map(|()| item)))
+            .collect()
+    }
+
     /// Skips the tagged fields at the end of a structure. Does nothing in non-flexible versions.
     #[inline]
     pub fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
-        if !self.flexible {
-            return Ok(());
-        }
-        // Each field consumes at least two bytes, so the frame size bounds this loop.
-        for _ in 0..self.unsigned_varint()? {
-            self.unsigned_varint()?;
-            let length = self.unsigned_varint()? as usize;
-            self.ensure_remaining(length)?;
-            self.bytes.advance(length);
-        }
-        Ok(())
+        self.tagged_fields([]).map(|[]| ())
     }
 
     /// Consumes all tagged fields and returns the one with tag `wanted`, if present.
     pub fn tagged_field(&mut self, wanted: u32) -> Result<Option<Bytes>, DecodeError> {
-        let mut found = None;
+        self.tagged_fields([wanted]).map(|[field]| field)
+    }
+
+    /// Like [`Reader::tagged_field`], for several tags.
+    #[doc(hidden)]
+    #[inline]
+    pub fn tagged_fields<const N: usize>(&mut self, wanted: [u32; N]) -> Result<[Option<Bytes>; N], DecodeError> {
+        let mut found = [const { None }; N];
+        // Each field consumes at least two bytes, so the frame size bounds this loop.
         for _ in 0..if self.flexible { self.unsigned_varint()? } else { 0 } {
             let (tag, length) = (self.unsigned_varint()?, self.unsigned_varint()? as usize);
-            self.ensure_remaining(length)?;
-            let field = self.bytes.split_to(length);
-            if tag == wanted {
-                found = Some(field);
+            match wanted.iter().position(|wanted| *wanted == tag) {
+                Some(index) => found[index] = Some(self.take(length)?),
+                None => skip(self.bytes, length)?,
             }
         }
         Ok(found)
+    }
+}
+
+// The functions below are shared with the schema validator, which reads a plain slice.
+
+#[inline]
+pub(crate) fn read_varint(bytes: &mut impl Buf) -> Result<u32, DecodeError> {
+    let mut value = 0;
+    for shift in [0, 7, 14, 21, 28] {
+        let byte = bytes.try_get_u8().map_err(truncated)?;
+        value |= u32::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok(value);
+        }
+    }
+    Err(DecodeError::VarintTooLong)
+}
+
+/// Reads a length prefix; `None` means null. In non-flexible versions it is an i16 if `is_short`, else an i32.
+#[inline]
+pub(crate) fn read_length(bytes: &mut impl Buf, flexible: bool, is_short: bool) -> Result<Option<usize>, DecodeError> {
+    let length = if flexible {
+        i64::from(read_varint(bytes)?) - 1
+    } else if is_short {
+        bytes.try_get_i16().map_err(truncated)?.into()
+    } else {
+        bytes.try_get_i32().map_err(truncated)?.into()
+    };
+    match length {
+        -1 => Ok(None),
+        length => usize::try_from(length)
+            .map(Some)
+            .map_err(|_| DecodeError::NegativeLength(length as i32)),
+    }
+}
+
+/// See [`Reader::nullable_count`].
+#[inline]
+pub(crate) fn read_count(bytes: &mut impl Buf, flexible: bool, min_size: usize) -> Result<Option<usize>, DecodeError> {
+    let count = read_length(bytes, flexible, false)?;
+    let limit = bytes.remaining() / min_size.max(1);
+    match count {
+        Some(count) if count > limit => Err(DecodeError::TooManyElements { count, limit }),
+        _ => Ok(count),
+    }
+}
+
+#[inline]
+pub(crate) fn skip(bytes: &mut impl Buf, length: usize) -> Result<(), DecodeError> {
+    remaining_after(bytes, length).map(|_| bytes.advance(length))
+}
+
+/// The number of bytes that would remain after reading `needed` bytes.
+#[inline]
+pub(crate) fn remaining_after(bytes: &impl Buf, needed: usize) -> Result<usize, DecodeError> {
+    let left = bytes.remaining();
+    left.checked_sub(needed).ok_or(DecodeError::Truncated { needed, left })
+}
+
+#[inline]
+pub(crate) fn truncated(error: TryGetError) -> DecodeError {
+    DecodeError::Truncated {
+        needed: error.requested,
+        left: error.available,
     }
 }

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
-use super::share_state::{read_by_topic, read_structures};
+use super::share_state::read_by_topic;
 use crate::share::Refused;
 use crate::share::queue::{AcknowledgeType, Acknowledgement, Acquired};
 use crate::share::sessions::Place;
@@ -85,7 +85,7 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
         request.places.extend(places);
     }
     if is_fetch {
-        read_structures(reader, |reader| {
+        reader.structures(1, |reader| {
             let topic_id = reader.uuid()?;
             (0..reader.count(4)?).try_for_each(|_| reader.i32().map(|index| request.forgotten.push((topic_id, index))))
         })?;
@@ -102,7 +102,7 @@ fn read_acknowledgements(
 ) -> Result<Result<Vec<Acknowledgement>, Refused>, DecodeError> {
     let (mut acks, mut problem) = (Vec::<Acknowledgement>::new(), None);
     let mut previous = -1;
-    read_structures(reader, |reader| {
+    reader.structures(1, |reader| {
         let (first, last, count) = (reader.i64()?, reader.i64()?, reader.count(1)?);
         *budget = budget
             .checked_sub(count)

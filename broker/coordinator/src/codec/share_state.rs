@@ -169,21 +169,11 @@ pub(super) fn read_by_topic<T>(
     reader: &mut Reader<'_>,
     mut read: impl FnMut(&mut Reader<'_>) -> Result<T, DecodeError>,
 ) -> Result<ByTopic<T>, DecodeError> {
-    read_structures(reader, |reader| {
+    reader.structures(1, |reader| {
         let topic_id = reader.uuid()?;
-        let partitions = read_structures(reader, |reader| Ok((reader.i32()?, read(reader)?)))?;
+        let partitions = reader.structures(1, |reader| Ok((reader.i32()?, read(reader)?)))?;
         Ok((topic_id, partitions))
     })
-}
-
-/// Reads an array of structures, each with its tagged fields.
-pub(super) fn read_structures<T>(
-    reader: &mut Reader<'_>,
-    mut read: impl FnMut(&mut Reader<'_>) -> Result<T, DecodeError>,
-) -> Result<Vec<T>, DecodeError> {
-    let count = reader.count(1)?;
-    let one = |_| read(reader).and_then(|it| reader.skip_tagged_fields().map(|()| it));
-    (0..count).map(one).collect()
 }
 
 fn put_by_topic<T>(out: &mut Writer, topics: &ByTopic<T>, put: impl Fn(&mut Writer, &T)) {
@@ -218,7 +208,7 @@ fn put_summary(out: &mut Writer, Stored { summary, .. }: &Stored, version: i16) 
 }
 
 fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, DecodeError> {
-    read_structures(reader, |reader| {
+    reader.structures(1, |reader| {
         Ok(Span {
             first: reader.i64()?,
             last: reader.i64()?,

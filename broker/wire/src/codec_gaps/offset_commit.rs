@@ -19,9 +19,7 @@ pub fn decode(body: &Bytes, version: i16) -> Result<OffsetCommitRequest, DecodeE
     request.generation_id_or_member_epoch = reader.i32()?;
     request.member_id = reader.string()?;
     request.group_instance_id = reader.nullable_string()?;
-    for _ in 0..reader.count(18)? {
-        request.topics.push(topic(&mut reader)?);
-    }
+    request.topics = reader.structures(18, topic)?;
     reader.skip_tagged_fields()?;
     Ok(request)
 }
@@ -29,15 +27,12 @@ pub fn decode(body: &Bytes, version: i16) -> Result<OffsetCommitRequest, DecodeE
 pub(super) fn topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, DecodeError> {
     let mut topic = OffsetCommitRequestTopic::default();
     topic.topic_id = reader.uuid()?;
-    for _ in 0..reader.count(18)? {
-        let mut partition = OffsetCommitRequestPartition::default();
-        partition.partition_index = reader.i32()?;
-        partition.committed_offset = reader.i64()?;
-        partition.committed_leader_epoch = reader.i32()?;
-        partition.committed_metadata = reader.nullable_string()?;
-        reader.skip_tagged_fields()?;
-        topic.partitions.push(partition);
-    }
-    reader.skip_tagged_fields()?;
+    topic.partitions = reader.structures(18, |reader| {
+        Ok(OffsetCommitRequestPartition::default()
+            .with_partition_index(reader.i32()?)
+            .with_committed_offset(reader.i64()?)
+            .with_committed_leader_epoch(reader.i32()?)
+            .with_committed_metadata(reader.nullable_string()?))
+    })?;
     Ok(topic)
 }

@@ -15,9 +15,7 @@ pub fn decode(body: &Bytes, version: i16) -> Result<OffsetFetchRequest, DecodeEr
     let mut body = body.clone();
     let mut reader = Reader::new(&mut body, true);
     let mut request = OffsetFetchRequest::default();
-    for _ in 0..reader.count(8)? {
-        request.groups.push(group(&mut reader)?);
-    }
+    request.groups = reader.structures(8, group)?;
     request.require_stable = reader.bool()?;
     reader.skip_tagged_fields()?;
     Ok(request)
@@ -32,7 +30,6 @@ fn group(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestGroup, DecodeError
         None => None,
         Some(count) => Some((0..count).map(|_| topic(reader)).collect::<Result<_, _>>()?),
     };
-    reader.skip_tagged_fields()?;
     Ok(group)
 }
 

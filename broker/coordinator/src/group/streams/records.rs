@@ -170,7 +170,7 @@ impl Value {
             StreamsPart::Epoch => Self::Epoch(read_epoch(bytes)?),
             StreamsPart::TargetEpoch => Self::TargetEpoch(TargetEpoch {
                 number: Field::read(bytes)?,
-                computed_ms: decode_tagged(read_tags(bytes)?[0].take())?.unwrap_or(0),
+                computed_ms: decode_tagged(Reader::new(bytes, true).tagged_field(0)?)?.unwrap_or(0),
             }),
             StreamsPart::Topology => Self::Topology(Field::read(bytes)?),
             StreamsPart::Member(_) => Self::Member(Profile {
@@ -351,30 +351,13 @@ pub(super) fn current_value(current: &CurrentAssignment, topology: &Topology) ->
     })
 }
 
-/// Reads the tagged fields at the end of a structure, and returns tags 0 and 1.
-fn read_tags(bytes: &mut Bytes) -> Result<[Option<Bytes>; 2], DecodeError> {
-    let varint = |bytes: &mut Bytes| Reader::new(bytes, true).unsigned_varint().map(|it| it as usize);
-    let mut known = [None, None];
-    for _ in 0..varint(bytes)? {
-        let (tag, needed, left) = (varint(bytes)?, varint(bytes)?, bytes.len());
-        if needed > left {
-            return Err(DecodeError::Truncated { needed, left });
-        }
-        let field = bytes.split_to(needed);
-        if let Some(known) = known.get_mut(tag) {
-            *known = Some(field);
-        }
-    }
-    Ok(known)
-}
-
 fn decode_tagged<T: Field>(field: Option<Bytes>) -> Result<Option<T>, DecodeError> {
     field.map(|mut field| T::read(&mut field)).transpose()
 }
 
 fn read_epoch(bytes: &mut Bytes) -> Result<Epoch, DecodeError> {
     let (number, metadata_hash) = (Field::read(bytes)?, Field::read(bytes)?);
-    let [ready, settings] = read_tags(bytes)?;
+    let [ready, settings] = Reader::new(bytes, true).tagged_fields([0, 1])?;
     let settings: Vec<KeyValue> = decode_tagged::<Option<_>>(settings)?.flatten().unwrap_or_default();
     let replicas = settings.iter().find(|setting| *setting.key == *STANDBY_REPLICAS);
     Ok(Epoch {
@@ -393,7 +376,7 @@ fn read_task_lists(bytes: &mut Bytes) -> Result<Vec<(Role, TaskIds, Vec<i32>)>, 
                 subtopology_id: Field::read(bytes)?,
                 partitions: Field::read(bytes)?,
             };
-            let epochs = decode_tagged::<Option<Vec<i32>>>(read_tags(bytes)?[0].take())?.flatten();
+            let epochs = decode_tagged::<Option<Vec<i32>>>(Reader::new(bytes, true).tagged_field(0)?)?.flatten();
             lists.extend(role.map(|role| (role, list, epochs.unwrap_or_default())));
         }
     }
