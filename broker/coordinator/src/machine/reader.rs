@@ -30,125 +30,94 @@ pub enum RecordError {
 /// Reads fields from the front of a slice.
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
+    /// Compact lengths and tagged fields (KIP-482).
+    flexible: bool,
 }
 
 impl<'a> Reader<'a> {
+    /// Starts in the non-flexible encoding, which all keys use.
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes }
+        Self { bytes, flexible: false }
     }
 
-    /// The next `count` bytes.
-    pub(crate) fn take(&mut self, field: &'static str, count: usize) -> Result<&'a [u8], RecordError> {
-        match self.bytes.split_at_checked(count) {
-            Some((taken, rest)) => {
-                self.bytes = rest;
-                Ok(taken)
-            }
-            None => Err(RecordError::Truncated {
-                field,
-                needed: count,
-                left: self.bytes.len(),
-            }),
-        }
+    /// Selects the encoding of the remaining fields, once a value's version is known.
+    pub(crate) fn set_flexible(&mut self, flexible: bool) {
+        self.flexible = flexible;
     }
 
-    fn array<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], RecordError> {
-        match self.bytes.split_first_chunk::<N>() {
-            Some((taken, rest)) => {
-                self.bytes = rest;
-                Ok(*taken)
-            }
-            None => Err(RecordError::Truncated {
-                field,
-                needed: N,
-                left: self.bytes.len(),
-            }),
-        }
+    /// The next `needed` bytes.
+    pub(crate) fn take(&mut self, field: &'static str, needed: usize) -> Result<&'a [u8], RecordError> {
+        let left = self.bytes.len();
+        let taken = self.bytes.split_off(..needed);
+        taken.ok_or(RecordError::Truncated { field, needed, left })
+    }
+
+    fn fixed<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], RecordError> {
+        Ok(self.take(field, N)?.try_into().expect("`take` returns N bytes"))
     }
 
     pub(crate) fn int16(&mut self, field: &'static str) -> Result<i16, RecordError> {
-        Ok(i16::from_be_bytes(self.array(field)?))
+        Ok(i16::from_be_bytes(self.fixed(field)?))
     }
 
     pub(crate) fn int32(&mut self, field: &'static str) -> Result<i32, RecordError> {
-        Ok(i32::from_be_bytes(self.array(field)?))
+        Ok(i32::from_be_bytes(self.fixed(field)?))
     }
 
     pub(crate) fn int64(&mut self, field: &'static str) -> Result<i64, RecordError> {
-        Ok(i64::from_be_bytes(self.array(field)?))
+        Ok(i64::from_be_bytes(self.fixed(field)?))
     }
 
     pub(crate) fn uuid(&mut self, field: &'static str) -> Result<uuid::Uuid, RecordError> {
-        Ok(uuid::Uuid::from_bytes(self.array(field)?))
+        Ok(uuid::Uuid::from_bytes(self.fixed(field)?))
     }
 
-    /// A string with an i16 length.
     pub(crate) fn string(&mut self, field: &'static str) -> Result<&'a str, RecordError> {
         self.nullable_string(field)?
             .ok_or(RecordError::Length { field, length: -1 })
     }
 
-    /// A string with an i16 length, where −1 is null.
     pub(crate) fn nullable_string(&mut self, field: &'static str) -> Result<Option<&'a str>, RecordError> {
-        let length = self.int16(field)?;
+        let length = match self.flexible {
+            true => self.length(field)?,
+            false => self.int16(field)?.into(),
+        };
         if length == -1 {
             return Ok(None);
         }
-        let length = usize::try_from(length).map_err(|_| RecordError::Length {
-            field,
-            length: length.into(),
-        })?;
-        self.utf8(field, length).map(Some)
+        let text = std::str::from_utf8(self.content(field, length)?);
+        text.map(Some).map_err(|_| RecordError::Utf8 { field })
     }
 
-    /// Bytes with an i32 length.
     pub(crate) fn bytes(&mut self, field: &'static str) -> Result<&'a [u8], RecordError> {
-        let length = self.int32(field)?;
-        let length = usize::try_from(length).map_err(|_| RecordError::Length {
-            field,
-            length: length.into(),
-        })?;
-        self.take(field, length)
+        let length = self.length(field)?;
+        self.content(field, length)
     }
 
-    /// Reads a compact string: its length plus one as a varint, with 0 for null.
-    pub(crate) fn nullable_compact_string(&mut self, field: &'static str) -> Result<Option<&'a str>, RecordError> {
-        match self.unsigned_varint(field)?.checked_sub(1) {
-            None => Ok(None),
-            Some(length) => self.utf8(field, length as usize).map(Some),
+    /// The unchecked length of bytes or of an array; −1 is null.
+    pub(crate) fn length(&mut self, field: &'static str) -> Result<i64, RecordError> {
+        match self.flexible {
+            true => Ok(i64::from(self.unsigned_varint(field)?) - 1),
+            false => self.int32(field).map(i64::from),
         }
     }
 
-    pub(crate) fn compact_string(&mut self, field: &'static str) -> Result<&'a str, RecordError> {
-        self.nullable_compact_string(field)?
-            .ok_or(RecordError::Length { field, length: -1 })
-    }
-
-    pub(crate) fn compact_bytes(&mut self, field: &'static str) -> Result<&'a [u8], RecordError> {
-        let length = self
-            .unsigned_varint(field)?
-            .checked_sub(1)
-            .ok_or(RecordError::Length { field, length: -1 })?;
-        self.take(field, length as usize)
+    fn content(&mut self, field: &'static str, length: i64) -> Result<&'a [u8], RecordError> {
+        let length = usize::try_from(length).map_err(|_| RecordError::Length { field, length })?;
+        self.take(field, length)
     }
 
     /// An unsigned varint of at most 32 bits.
     pub(crate) fn unsigned_varint(&mut self, field: &'static str) -> Result<u32, RecordError> {
-        let mut value = 0_u64;
+        let mut value = 0_i64;
         for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.array(field)?;
-            value |= u64::from(byte & 0x7f) << shift;
+            let [byte] = self.fixed(field)?;
+            value |= i64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
-                return u32::try_from(value).map_err(|_| RecordError::Length {
-                    field,
-                    length: value as i64,
-                });
+                return u32::try_from(value).map_err(|_| RecordError::Length { field, length: value });
             }
         }
-        Err(RecordError::Length {
-            field,
-            length: value as i64,
-        })
+        Err(RecordError::Length { field, length: value })
     }
 
     /// Passes each tagged field at the end of a flexible structure to `visit`, which should ignore unknown tags.
@@ -156,6 +125,9 @@ impl<'a> Reader<'a> {
         &mut self,
         mut visit: impl FnMut(u32, &'a [u8]) -> Result<(), RecordError>,
     ) -> Result<(), RecordError> {
+        if !self.flexible {
+            return Ok(());
+        }
         for _ in 0..self.unsigned_varint("tagged fields")? {
             let tag = self.unsigned_varint("tag")?;
             let size = self.unsigned_varint("tag size")?;
@@ -167,26 +139,33 @@ impl<'a> Reader<'a> {
     /// Consumes the tagged fields, and returns tag 0 if present.
     pub(crate) fn first_tag(&mut self) -> Result<Option<Reader<'a>>, RecordError> {
         let mut first = None;
-        self.tagged_fields(|tag, field| {
+        self.tagged_fields(|tag, bytes| {
             if tag == 0 {
-                first = Some(Reader::new(field));
+                first = Some(Reader { bytes, flexible: true });
             }
             Ok(())
         })?;
         Ok(first)
     }
 
-    /// Reads a compact array, treating null as empty. Each item consumes at least one byte, so the input bounds the
+    /// Reads an array, treating null as empty. Each item consumes at least one byte, so the input bounds the
     /// length.
-    pub(crate) fn compact_array<T>(
+    pub(crate) fn array<T>(
         &mut self,
         field: &'static str,
         mut item: impl FnMut(&mut Self) -> Result<T, RecordError>,
     ) -> Result<Vec<T>, RecordError> {
-        (1..self.unsigned_varint(field)?).map(|_| item(self)).collect()
+        (0..self.length(field)?).map(|_| item(self)).collect()
     }
 
-    fn utf8(&mut self, field: &'static str, length: usize) -> Result<&'a str, RecordError> {
-        std::str::from_utf8(self.take(field, length)?).map_err(|_| RecordError::Utf8 { field })
+    /// Reads an array of structures, and skips their tagged fields.
+    pub(crate) fn structures<T>(
+        &mut self,
+        field: &'static str,
+        mut item: impl FnMut(&mut Self) -> Result<T, RecordError>,
+    ) -> Result<Vec<T>, RecordError> {
+        self.array(field, |reader| {
+            item(reader).and_then(|it| reader.first_tag().map(|_| it))
+        })
     }
 }

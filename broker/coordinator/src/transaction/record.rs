@@ -96,7 +96,7 @@ pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordErro
     if !(0..=VALUE_VERSION).contains(&version) {
         return Err(unknown("transaction", version));
     }
-    let is_flexible = version > 0;
+    reader.set_flexible(version > 0);
     let producer = Producer {
         id: reader.int64("producer id")?,
         epoch: reader.int16("producer epoch")?,
@@ -108,34 +108,22 @@ pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordErro
     };
     let mut stored = Transaction::empty(producer, None, timeout_ms, 0);
     stored.status = status;
-    stored.partitions = read_partitions(&mut reader, is_flexible)?;
+    stored.partitions = read_partitions(&mut reader)?;
     stored.updated_ms = reader.int64("updated")?;
     stored.started_ms = reader.int64("started")?;
-    if is_flexible {
-        read_tags(&mut reader, &mut stored)?;
-    }
+    read_tags(&mut reader, &mut stored)?;
     Ok(Some(stored))
 }
 
-fn read_partitions(reader: &mut Reader<'_>, is_flexible: bool) -> Result<Partitions, RecordError> {
-    // A null array has no elements.
-    let count = |reader: &mut Reader<'_>, field| match is_flexible {
-        true => Ok(reader.unsigned_varint(field)?.saturating_sub(1)),
-        false => reader.int32(field).map(|count| u32::try_from(count).unwrap_or(0)),
-    };
+fn read_partitions(reader: &mut Reader<'_>) -> Result<Partitions, RecordError> {
     let mut partitions = Partitions::new();
-    for _ in 0..count(reader, "topics")? {
-        let topic: Arc<str> = match is_flexible {
-            true => reader.compact_string("topic")?.into(),
-            false => reader.string("topic")?.into(),
-        };
-        for _ in 0..count(reader, "partitions")? {
+    reader.structures("topics", |reader| {
+        let topic: Arc<str> = reader.string("topic")?.into();
+        for _ in 0..reader.length("partitions")? {
             partitions.insert((topic.clone(), reader.int32("partition")?));
         }
-        if is_flexible {
-            reader.tagged_fields(|_, _| Ok(()))?;
-        }
-    }
+        Ok(())
+    })?;
     Ok(partitions)
 }
 

@@ -54,6 +54,7 @@ impl ConsumerValue {
     pub(crate) fn decode(part: &Part, bytes: &[u8]) -> Result<Option<Self>, RecordError> {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
+        reader.set_flexible(true);
         Ok(Some(match part {
             Part::Topics | Part::Classic | Part::Share(_) | Part::Streams(_) => return Ok(None),
             _ if version != VERSION => {
@@ -237,12 +238,12 @@ fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
 }
 
 pub(super) fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<Arc<str>>, RecordError> {
-    let text = reader.nullable_compact_string(field)?;
+    let text = reader.nullable_string(field)?;
     text.map(|text| Ok(check_name(field, text)?.into())).transpose()
 }
 
 pub(super) fn read_names(reader: &mut Reader<'_>) -> Result<Vec<Arc<str>>, RecordError> {
-    let mut names = reader.compact_array("topics", |reader| Ok(read_name(reader, "topic")?.unwrap_or_default()))?;
+    let mut names = reader.array("topics", |reader| Ok(read_name(reader, "topic")?.unwrap_or_default()))?;
     names.sort_unstable();
     names.dedup();
     Ok(names)
@@ -272,10 +273,9 @@ fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, Recor
         return Ok(None);
     }
     let session_timeout_ms = reader.int32("session timeout")?;
-    let protocols = reader.compact_array("protocols", |reader| {
+    let protocols = reader.structures("protocols", |reader| {
         let name = read_name(reader, "protocol")?.unwrap_or_default();
-        let metadata = Bytes::copy_from_slice(reader.compact_bytes("metadata")?);
-        reader.first_tag()?;
+        let metadata = Bytes::copy_from_slice(reader.bytes("metadata")?);
         Ok(Protocol { name, metadata })
     })?;
     Ok(Some(ClassicProfile {
@@ -309,11 +309,11 @@ fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, RecordErro
 /// Reads partitions with their assignment epochs. Kafka before 4.3 wrote none; they default to `epoch`.
 pub(super) fn read_partitions(reader: &mut Reader<'_>, epoch: i32) -> Result<OwnedPartitions, RecordError> {
     let mut entries = Vec::new();
-    reader.compact_array("topics", |reader| {
+    reader.array("topics", |reader| {
         let topic = reader.uuid("topic id")?;
-        let partitions = reader.compact_array("partitions", |reader| reader.int32("partition"))?;
+        let partitions = reader.array("partitions", |reader| reader.int32("partition"))?;
         let mut epochs = match reader.first_tag()? {
-            Some(mut field) => field.compact_array("epochs", |field| field.int32("epoch"))?,
+            Some(mut field) => field.array("epochs", |field| field.int32("epoch"))?,
             None => Vec::new(),
         };
         if epochs.len() != partitions.len() {

@@ -81,126 +81,69 @@ impl GroupMetadata {
     /// # Errors
     /// The value is malformed or has an unknown version.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
-        let mut fields = Fields {
-            version: 0,
-            reader: Reader::new(bytes),
-            size: bytes.len(),
-        };
-        fields.version = fields.reader.int16("version")?;
-        if !(0..=4).contains(&fields.version) {
+        let reader = &mut Reader::new(bytes);
+        let version = reader.int16("version")?;
+        if !(0..=4).contains(&version) {
             return Err(RecordError::Version {
                 record: RECORD,
-                version: fields.version,
+                version,
             });
         }
-        let protocol_type = fields.string("protocol type")?;
-        let generation = fields.reader.int32("generation")?;
-        let protocol = fields.nullable_string("protocol")?;
-        let leader = fields.nullable_string("leader")?;
-        let state_timestamp_ms = if fields.version >= 2 {
-            fields.reader.int64("state timestamp")?
-        } else {
-            NO_TIMESTAMP
+        reader.set_flexible(version >= 4);
+        let group = Self {
+            protocol_type: read_name(reader, "protocol type")?,
+            generation: reader.int32("generation")?,
+            protocol: read_nullable_name(reader, "protocol")?,
+            leader: read_nullable_name(reader, "leader")?,
+            state_timestamp_ms: match version {
+                2.. => Some(reader.int64("state timestamp")?).filter(|ms| *ms != NO_TIMESTAMP),
+                _ => None,
+            },
+            members: read_members(reader, version, bytes.len() / MIN_MEMBER_BYTES)?,
         };
-        let count = fields.member_count()?;
-        let members = (0..count).map(|_| fields.member()).collect::<Result<_, _>>()?;
-        fields.skip_tags()?;
-        Ok(Self {
-            protocol_type,
-            generation,
-            protocol,
-            leader,
-            state_timestamp_ms: (state_timestamp_ms != NO_TIMESTAMP).then_some(state_timestamp_ms),
-            members,
-        })
+        reader.first_tag()?;
+        Ok(group)
     }
 }
 
-/// Reads fields in the encoding of one version.
-struct Fields<'a> {
-    version: i16,
-    reader: Reader<'a>,
-    size: usize,
+fn read_members(reader: &mut Reader<'_>, version: i16, limit: usize) -> Result<Vec<MemberMetadata>, RecordError> {
+    let field = "members";
+    let length = reader.length(field)?;
+    if !(0..=limit as i64).contains(&length) {
+        return Err(RecordError::Length { field, length });
+    }
+    (0..length).map(|_| read_member(reader, version)).collect()
 }
 
-impl Fields<'_> {
-    fn flexible(&self) -> bool {
-        self.version >= 4
+fn read_member(reader: &mut Reader<'_>, version: i16) -> Result<MemberMetadata, RecordError> {
+    let mut member = MemberMetadata {
+        member_id: read_name(reader, "member id")?,
+        instance_id: match version {
+            3.. => read_nullable_name(reader, "instance id")?,
+            _ => None,
+        },
+        client_id: read_name(reader, "client id")?,
+        client_host: read_name(reader, "client host")?,
+        rebalance_timeout_ms: match version {
+            1.. => reader.int32("rebalance timeout")?,
+            _ => -1,
+        },
+        session_timeout_ms: reader.int32("session timeout")?,
+        subscription: Bytes::copy_from_slice(reader.bytes("subscription")?),
+        assignment: Bytes::copy_from_slice(reader.bytes("assignment")?),
+    };
+    if member.rebalance_timeout_ms < 0 {
+        member.rebalance_timeout_ms = member.session_timeout_ms;
     }
+    reader.first_tag()?;
+    Ok(member)
+}
 
-    fn string(&mut self, field: &'static str) -> Result<String, RecordError> {
-        let text = if self.flexible() {
-            self.reader.compact_string(field)
-        } else {
-            self.reader.string(field)
-        }?;
-        Ok(check_name(field, text)?.to_owned())
-    }
+fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<String, RecordError> {
+    Ok(check_name(field, reader.string(field)?)?.to_owned())
+}
 
-    fn nullable_string(&mut self, field: &'static str) -> Result<Option<String>, RecordError> {
-        let text = if self.flexible() {
-            self.reader.nullable_compact_string(field)
-        } else {
-            self.reader.nullable_string(field)
-        }?;
-        text.map(|text| Ok(check_name(field, text)?.to_owned())).transpose()
-    }
-
-    fn bytes(&mut self, field: &'static str) -> Result<Bytes, RecordError> {
-        let bytes = if self.flexible() {
-            self.reader.compact_bytes(field)
-        } else {
-            self.reader.bytes(field)
-        }?;
-        Ok(Bytes::copy_from_slice(bytes))
-    }
-
-    fn member_count(&mut self) -> Result<usize, RecordError> {
-        let count = if self.flexible() {
-            i64::from(self.reader.unsigned_varint("members")?) - 1
-        } else {
-            self.reader.int32("members")?.into()
-        };
-        match usize::try_from(count) {
-            Ok(members) if members <= self.size / MIN_MEMBER_BYTES => Ok(members),
-            _ => Err(RecordError::Length {
-                field: "members",
-                length: count,
-            }),
-        }
-    }
-
-    fn member(&mut self) -> Result<MemberMetadata, RecordError> {
-        let member_id = self.string("member id")?;
-        let instance_id = if self.version >= 3 {
-            self.nullable_string("instance id")?
-        } else {
-            None
-        };
-        let client_id = self.string("client id")?;
-        let client_host = self.string("client host")?;
-        let rebalance_timeout_ms = (self.version >= 1).then(|| self.reader.int32("rebalance timeout"));
-        let rebalance_timeout_ms = rebalance_timeout_ms.transpose()?.filter(|ms| *ms >= 0);
-        let session_timeout_ms = self.reader.int32("session timeout")?;
-        let member = MemberMetadata {
-            member_id,
-            instance_id,
-            client_id,
-            client_host,
-            rebalance_timeout_ms: rebalance_timeout_ms.unwrap_or(session_timeout_ms),
-            session_timeout_ms,
-            subscription: self.bytes("subscription")?,
-            assignment: self.bytes("assignment")?,
-        };
-        self.skip_tags()?;
-        Ok(member)
-    }
-
-    fn skip_tags(&mut self) -> Result<(), RecordError> {
-        if self.flexible() {
-            self.reader.tagged_fields(|_, _| Ok(()))
-        } else {
-            Ok(())
-        }
-    }
+fn read_nullable_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<String>, RecordError> {
+    let text = reader.nullable_string(field)?;
+    text.map(|text| Ok(check_name(field, text)?.to_owned())).transpose()
 }

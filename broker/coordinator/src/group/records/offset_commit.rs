@@ -78,17 +78,14 @@ pub(crate) fn read_offset_value(bytes: &[u8], record_offset: i64) -> Result<Comm
             version,
         });
     }
+    reader.set_flexible(version >= 4);
     let offset = reader.int64("offset")?;
     let leader_epoch = if version >= 3 {
         reader.int32("leader epoch")?
     } else {
         -1
     };
-    let metadata = if version >= 4 {
-        reader.compact_string("metadata")?
-    } else {
-        reader.string("metadata")?
-    };
+    let metadata = reader.string("metadata")?;
     let commit_timestamp_ms = reader.int64("commit timestamp")?;
     let expire_timestamp_ms = if version == 1 {
         reader.int64("expire timestamp")?
@@ -96,14 +93,12 @@ pub(crate) fn read_offset_value(bytes: &[u8], record_offset: i64) -> Result<Comm
         NO_TIMESTAMP
     };
     let mut topic_id = Uuid::nil();
-    if version >= 4 {
-        reader.tagged_fields(|tag, field| {
-            if tag == TAG_TOPIC_ID {
-                topic_id = Reader::new(field).uuid("topic id")?;
-            }
-            Ok(())
-        })?;
-    }
+    reader.tagged_fields(|tag, field| {
+        if tag == TAG_TOPIC_ID {
+            topic_id = Reader::new(field).uuid("topic id")?;
+        }
+        Ok(())
+    })?;
     Ok(CommittedOffset {
         offset,
         leader_epoch,

@@ -105,6 +105,7 @@ impl ShareValue {
     pub(crate) fn decode(part: &SharePart, bytes: &[u8]) -> Result<Self, RecordError> {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
+        reader.set_flexible(true);
         Ok(match part {
             _ if version != VERSION => {
                 let record = "a share group's value";
@@ -118,7 +119,7 @@ impl ShareValue {
             SharePart::States => Self::States(StatePartitions {
                 initializing: read_topic_partitions(reader)?,
                 initialized: read_topic_partitions(reader)?,
-                deleting: read_deleting(reader)?,
+                deleting: reader.structures("topics", read_topic)?.into_iter().collect(),
             }),
             SharePart::Member(_) => Self::Member(Profile {
                 rack_id: read_name(reader, "rack")?,
@@ -224,21 +225,11 @@ pub(crate) fn states_value(states: &StatePartitions) -> Bytes {
 }
 
 fn read_topic_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, TopicEntry>, RecordError> {
-    let topics = reader.compact_array("topics", |reader| {
+    let topics = reader.structures("topics", |reader| {
         let (id, name) = read_topic(reader)?;
-        let partitions = reader.compact_array("partitions", |reader| reader.int32("partition"))?;
-        reader.first_tag()?;
+        let partitions = reader.array("partitions", |reader| reader.int32("partition"))?;
         let partitions = partitions.into_iter().collect();
         Ok((id, TopicEntry { name, partitions }))
-    })?;
-    Ok(topics.into_iter().collect())
-}
-
-fn read_deleting(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, Arc<str>>, RecordError> {
-    let topics = reader.compact_array("topics", |reader| {
-        let topic = read_topic(reader)?;
-        reader.first_tag()?;
-        Ok(topic)
     })?;
     Ok(topics.into_iter().collect())
 }

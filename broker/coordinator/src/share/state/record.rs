@@ -107,6 +107,7 @@ pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordErr
         let record = "share state";
         return Err(RecordError::Version { record, version });
     }
+    reader.set_flexible(true);
     let epoch = reader.int32("snapshot epoch")?;
     let state_epoch = match kind {
         Kind::Snapshot => reader.int32("state epoch")?,
@@ -117,14 +118,13 @@ pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordErr
         Kind::Snapshot => reader.int64("created").and_then(|_| reader.int64("written"))?,
         Kind::Update => 0,
     };
-    let spans = reader.compact_array("state batches", |reader| {
-        let span = Span {
+    let spans = reader.structures("state batches", |reader| {
+        Ok(Span {
             first: reader.int64("first offset")?,
             last: reader.int64("last offset")?,
             state: reader.take("delivery state", 1)?[0].cast_signed(),
             deliveries: reader.int16("delivery count")?,
-        };
-        reader.first_tag().map(|_| span)
+        })
     })?;
     let (mut delivery_complete_count, mut order) = (UNSET, None);
     reader.tagged_fields(|tag, field| {
