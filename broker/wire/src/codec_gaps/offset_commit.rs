@@ -1,17 +1,18 @@
 //! OffsetCommit requests, versions 2 to 10.
 
 use bytes::Bytes;
-use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{ApiKey, OffsetCommitRequest};
 
 use crate::reader::{DecodeError, Reader};
-use crate::request;
+use crate::{request, schema};
 
 /// Decodes an OffsetCommit request. Version 10 names topics by id: `name` is empty, `topic_id` set.
 pub fn decode(body: &Bytes, version: i16) -> Result<OffsetCommitRequest, DecodeError> {
     if version < 10 {
         return request::decode(body, version);
     }
+    schema::check_request(ApiKey::OffsetCommit as i16, version, body, request::MAX_FIELDS)?;
     let mut body = body.clone();
     let mut reader = Reader::new(&mut body, true);
     let mut request = OffsetCommitRequest::default();

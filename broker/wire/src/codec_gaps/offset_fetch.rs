@@ -1,17 +1,18 @@
 //! OffsetFetch requests, versions 1 to 10.
 
 use bytes::Bytes;
-use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_protocol::messages::{ApiKey, OffsetFetchRequest};
 
 use crate::reader::{DecodeError, Reader};
-use crate::request;
+use crate::{request, schema};
 
 /// Decodes an OffsetFetch request. Version 10 names topics by id: `name` is empty, `topic_id` set.
 pub fn decode(body: &Bytes, version: i16) -> Result<OffsetFetchRequest, DecodeError> {
     if version < 10 {
         return request::decode(body, version);
     }
+    schema::check_request(ApiKey::OffsetFetch as i16, version, body, request::MAX_FIELDS)?;
     let mut body = body.clone();
     let mut reader = Reader::new(&mut body, true);
     let mut request = OffsetFetchRequest::default();

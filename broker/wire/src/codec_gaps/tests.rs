@@ -7,8 +7,9 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::{list_offsets, offset_commit, offset_fetch};
+use crate::request::MAX_FIELDS;
 use crate::writer::Writer;
-use crate::{Part, RequestHeader};
+use crate::{DecodeError, Part, RequestHeader};
 
 const TOPIC: Uuid = Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 
@@ -116,6 +117,24 @@ fn decodes_offset_fetch_v10_with_topic_ids() {
     for len in 0..body.len() {
         assert!(offset_fetch::decode(&body.slice(..len), 10).is_err());
     }
+}
+
+#[test]
+fn offset_requests_v10_reject_too_many_fields() {
+    let with_many_tags = |body: Bytes| {
+        let mut out = Writer::new(BytesMut::from(&body[..body.len() - 1]), true);
+        let count = MAX_FIELDS as u32 / 2;
+        out.unsigned_varint(count);
+        for tag in 0..count {
+            out.unsigned_varint(tag);
+            out.unsigned_varint(0);
+        }
+        out.bytes.freeze()
+    };
+    let (commit, fetch) = (with_many_tags(offset_commit_10()), with_many_tags(offset_fetch_10()));
+    let expected = Some(DecodeError::TooManyFields { limit: MAX_FIELDS });
+    assert_eq!(offset_commit::decode(&commit, 10).err(), expected);
+    assert_eq!(offset_fetch::decode(&fetch, 10).err(), expected);
 }
 
 #[test]
