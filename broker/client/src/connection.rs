@@ -71,6 +71,22 @@ struct PendingRequests {
     senders: BTreeMap<i32, oneshot::Sender<Bytes>>,
 }
 
+/// Closes the connection if a request is cancelled in mid-frame, because the broker would read the next request as the
+/// rest of that frame.
+struct FrameWrite<'a> {
+    pending: &'a Mutex<PendingRequests>,
+    length: usize,
+    unwritten: &'a [u8],
+}
+
+impl Drop for FrameWrite<'_> {
+    fn drop(&mut self) {
+        if (1..self.length).contains(&self.unwritten.len()) {
+            self.pending.lock().close("a request was only partly sent".to_owned());
+        }
+    }
+}
+
 impl Drop for Connection {
     fn drop(&mut self) {
         self.reader.abort();
@@ -269,8 +285,13 @@ impl Connection {
     }
 
     async fn write_frame(&self, Writer { stream, .. }: &mut Writer, frame: &[u8]) -> Result<(), ClientError> {
+        let mut write = FrameWrite {
+            pending: &self.pending,
+            length: frame.len(),
+            unwritten: frame,
+        };
         let writing = async {
-            stream.write_all(frame).await?;
+            stream.write_all_buf(&mut write.unwritten).await?;
             stream.flush().await
         };
         let Err(error) = writing.await else { return Ok(()) };

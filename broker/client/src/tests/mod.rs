@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-use kafka_protocol::messages::{FetchResponse, FindCoordinatorResponse, ListOffsetsResponse};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{FetchResponse, FindCoordinatorResponse, ListOffsetsResponse, MetadataRequest};
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
@@ -290,4 +291,20 @@ async fn unknown_broker_id_fails_without_retries() {
     assert!(matches!(error, ClientError::UnknownBroker { id: 99, .. }), "{error}");
     assert!(begin.elapsed() < LONG_TIMEOUT / 2);
     assert_eq!(error.to_string(), "broker 99 does not exist; the cluster has brokers 1");
+}
+
+#[tokio::test]
+async fn cancelling_a_partly_sent_request_closes_the_connection() {
+    let broker = FakeBroker::start(TOPIC, 1, |request| panic!("{request:?}")).await;
+    let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
+    let connection = cluster.broker(1).await.unwrap();
+    // Larger than the socket buffers. The broker runs on this thread, so it cannot read during the single poll.
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&"t".repeat(32_000))));
+    let request = MetadataRequest::default().with_topics(Some(vec![topic; 2_000]));
+    tokio::select! {
+        biased;
+        result = connection.call(&request) => panic!("{result:?}"),
+        () = std::future::ready(()) => {}
+    }
+    assert!(connection.is_closed());
 }
