@@ -41,6 +41,7 @@ pub(crate) struct Cursor {
     must_match: bool,
     /// The source's log start offset, learned after OFFSET_OUT_OF_RANGE.
     source_start: i64,
+    required_start: i64,
 }
 
 /// Identifies the last batch of the local log.
@@ -62,6 +63,7 @@ impl Cursor {
             is_compared: false,
             must_match: false,
             source_start: 0,
+            required_start: 0,
         }
     }
 
@@ -89,6 +91,14 @@ impl Cursor {
     /// Whether the local log has been verified to be a prefix of the source's.
     pub(crate) fn is_compared(&self) -> bool {
         self.is_compared
+    }
+
+    /// The local log start offset must reach this before the batches from [`Cursor::advance`] are appended.
+    ///
+    /// A gap may have fewer offsets than there are open transactions. Those that get no abort marker take the outcome
+    /// of their producer's next marker, so their records, which the source has deleted, must be deleted here first.
+    pub(crate) fn required_start(&self) -> i64 {
+        self.required_start
     }
 
     /// Handles OFFSET_OUT_OF_RANGE, given the source's log start offset.
@@ -183,6 +193,9 @@ impl Cursor {
             ));
         }
         let deleted = self.end..until.min(self.source_start);
+        if !deleted.is_empty() && deleted.end - deleted.start < aborts.len() as i64 {
+            self.required_start = self.end;
+        }
         for (marker, offset) in aborts.drain(..).zip(deleted) {
             let mut batch = marker.batch(-1);
             (batch.header.base_offset, self.end) = (offset, offset + 1);

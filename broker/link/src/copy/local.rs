@@ -62,6 +62,11 @@ impl LocalPartition {
         Ok(Cursor::new(end.offset, last.transpose().map_err(|it| read_error(&it))?))
     }
 
+    /// Whether the log still has records below [`Cursor::required_start`].
+    pub(super) fn awaits_deletion(&self, cursor: &Cursor) -> bool {
+        cursor.required_start() > 0 && self.partition.log_start_offset() < cursor.required_start()
+    }
+
     /// Appends batches at their own offsets, up to the first error, and returns the bytes appended. Does not wait for
     /// the commit.
     pub(super) fn append(&self, node: &Node, batches: Vec<ProducedBatch>) -> (u64, Result<(), AppendError>) {

@@ -102,7 +102,11 @@ impl MirroredPartition {
     /// Whether the partition can be included in the next fetch.
     pub(super) fn is_ready(&mut self) -> bool {
         self.is_backlogged &= self.local.partition.uncommitted_end().is_some();
-        !self.is_backlogged && !self.needs_log_start
+        let awaits_deletion = self
+            .state
+            .as_ref()
+            .is_some_and(|(_, cursor, _)| self.local.awaits_deletion(cursor));
+        !self.is_backlogged && !self.needs_log_start && !awaits_deletion
     }
 
     /// Handles the result of a log start offset lookup at the source.
@@ -141,6 +145,8 @@ impl MirroredPartition {
             }
         };
         let (bytes, appended) = match taken {
+            // The batches are fetched again after `Copier::sync_log_starts` has deleted the records.
+            Ok(_) if self.local.awaits_deletion(cursor) => (0, Err(AppendError::NotReady)),
             Ok(batches) => self.local.append(node, batches),
             Err(fault) => {
                 self.error(&fault);

@@ -198,6 +198,29 @@ fn aborts_open_transactions_if_source_deleted_unfetched_offsets() {
 }
 
 #[test]
+fn requires_deletion_if_gap_is_too_small_for_all_abort_markers() {
+    // In the first case the source starts inside the next batch, so no marker is lost.
+    for (source_start, base_offset, required_start) in [(11, 10, 0), (11, 11, 10), (13, 11, 10), (12, 12, 0)] {
+        let mut cursor = Cursor::new(10, None);
+        cursor.on_out_of_range(source_start).unwrap();
+        for _ in 0..2 {
+            let batch = at_offset(&records(1, 3, Some(8)), base_offset, 3);
+            let taken = cursor.advance(batch.bytes, 20, || vec![abort(7), abort(8)]).unwrap();
+            assert_eq!(taken[0].header.base_offset, 10);
+            cursor.rewind(10);
+            assert_eq!(
+                (cursor.required_start(), cursor.offset()),
+                (required_start, source_start)
+            );
+            assert!(
+                cursor.is_compared(),
+                "the copier deletes records only from a compared log"
+            );
+        }
+    }
+}
+
+#[test]
 fn take_over_requires_matching_last_batch() {
     let last = at_offset(&records(1, 2, None), 0, 2);
     let cursor = || Cursor::new(2, Some(last.header)).require_match();
