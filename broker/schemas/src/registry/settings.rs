@@ -34,8 +34,7 @@ impl Context<'_> {
 
     /// Returns the effective mode, or an error if it is read-only.
     pub(super) fn check_writable(&self, subject: Option<&str>) -> Result<Mode> {
-        // An unknown mode is treated as read-only.
-        let mode = |of| Some(Mode::deserialize(self.stored_setting(Kind::Mode, of, "mode")?).unwrap_or(Mode::Readonly));
+        let mode = |of| self.stored_mode(of);
         let overriding = mode(None).filter(|mode| *mode == Mode::ReadonlyOverride);
         match overriding.or(mode(subject)).or(mode(None)).unwrap_or(Mode::Readwrite) {
             Mode::Readonly | Mode::ReadonlyOverride => Err(Code::NotPermitted.because(match subject {
@@ -47,6 +46,8 @@ impl Context<'_> {
     }
 
     pub(super) fn settings(&self, kind: Kind, subject: Option<&str>) -> Outcome {
+        let is_overridden = kind == Kind::Mode && self.stored_mode(None) == Some(Mode::ReadonlyOverride);
+        let subject = subject.filter(|_| !is_overridden);
         match self.request.flag("defaultToGlobal") {
             true => respond(self.effective(kind, subject)),
             false => respond(self.subject_settings(kind, subject)?),
@@ -160,6 +161,12 @@ impl Context<'_> {
         std::iter::once((name.to_owned(), default.into()))
             .chain(stored)
             .collect()
+    }
+
+    /// An unknown mode is treated as read-only.
+    fn stored_mode(&self, subject: Option<&str>) -> Option<Mode> {
+        let name = self.stored_setting(Kind::Mode, subject, "mode")?;
+        Some(Mode::deserialize(name).unwrap_or(Mode::Readonly))
     }
 
     fn stored_setting(&self, kind: Kind, subject: Option<&str>, name: &str) -> Option<&Value> {

@@ -172,6 +172,19 @@ fn enforces_import_and_readonly_modes() {
 }
 
 #[test]
+fn subject_mode_reports_global_override() {
+    let mut registry = Registry::default();
+    let [own, global] = ["READWRITE", "READONLY_OVERRIDE"].map(|mode| json!({"mode": mode}));
+    registry.send("PUT /mode/s", own.clone()).unwrap();
+    registry.send("PUT /mode", global.clone()).unwrap();
+    for line in ["GET /mode/s", "GET /mode/s?defaultToGlobal=true", "GET /mode/other"] {
+        assert_eq!(registry.call(line), Ok(global.clone()), "{line}");
+    }
+    registry.send("PUT /mode", json!({"mode": "READONLY"})).unwrap();
+    assert_eq!(registry.call("GET /mode/s"), Ok(own));
+}
+
+#[test]
 fn new_version_inherits_metadata_and_rules() {
     let mut registry = Registry::default();
     let beside = json!({"metadata": {"properties": {"major": "2"}}, "ruleSet": {"domainRules": [{"name": "encrypt"}]}});
