@@ -85,7 +85,9 @@ impl<'c> Context<'c> {
             ["schema"] => self.text_response(version),
             ["referencedby"] => {
                 let referring = self.state.referrers(subject, |to| to == number).into_iter();
-                let ids = referring.filter(|(.., it)| !it.is_deleted).map(|(.., it)| it.id);
+                let ids = referring
+                    .filter(|(of, _, it)| !it.is_deleted && self.permissions.sees(of))
+                    .map(|(.., it)| it.id);
                 respond(self.request.page(ids.collect::<BTreeSet<_>>()))
             }
             _ => Err(no_such_path()),

@@ -114,6 +114,25 @@ fn enforces_each_compatibility_level() {
 }
 
 #[test]
+fn referencedby_omits_hidden_subjects() {
+    let mut registry = Registry::default();
+    registry.register("inner", record(&["a"])).unwrap();
+    let references = json!([{"name": "R", "subject": "inner", "version": 1}]);
+    let outer = json!({"schema": r#"["null","R"]"#, "references": references});
+    registry.register("outer", outer).unwrap();
+    let mut registry = Registry::from_log(registry.log.into_iter().map(|mut record| {
+        record.key = record.key.replace("outer", "secret");
+        record.value = record.value.map(|value| value.replace("outer", "secret"));
+        record
+    }));
+    assert_eq!(
+        registry.call("GET /subjects/inner/versions/1/referencedby"),
+        Ok(json!([]))
+    );
+    assert_eq!(registry.call("DELETE /subjects/inner"), Err(42206));
+}
+
+#[test]
 fn delete_is_soft_then_permanent_and_blocked_by_references() {
     let mut registry = Registry::default();
     registry.register("inner", record(&["a"])).unwrap();
