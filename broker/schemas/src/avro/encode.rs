@@ -179,7 +179,10 @@ impl Writer<'_> {
             }
             Type::Float => self.out.extend(input.float()?.to_le_bytes()),
             Type::Double => self.out.extend(input.double()?.to_le_bytes()),
-            Type::Bytes(logical) => self.length_prefixed(&self.bytes(input, *logical, limit)?),
+            Type::Bytes(logical) => {
+                let bytes = self.bytes(input, *logical, limit)?;
+                self.length_prefixed(&bytes);
+            }
             Type::Fixed(_, size, logical) => {
                 let bytes = self.bytes(input, *logical, limit)?;
                 let is_number = matches!(logical, LogicalType::Decimal(_)) && !input.is_text();
@@ -209,7 +212,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn bytes(&self, input: JsonInput<'_>, logical: LogicalType, limit: Option<Limit>) -> Result<Vec<u8>> {
+    fn bytes(&mut self, input: JsonInput<'_>, logical: LogicalType, limit: Option<Limit>) -> Result<Vec<u8>> {
         match logical {
             LogicalType::Decimal(scale) if !input.is_text() => decimal(input, scale, limit),
             _ if self.is_default => {
@@ -221,10 +224,16 @@ impl Writer<'_> {
                 let wide = input.bytes().ok().filter(|bytes| bytes.len() > 16);
                 let allows_wide = !matches!(limit, Some(Limit::Precision(..=38)));
                 let text = input.text()?;
-                match JsonInput::parse(text.as_bytes(), &mut WorkBudget::for_bytes(text.len())) {
-                    Ok(number) => decimal(number, scale, limit),
-                    Err(_) => wide.filter(|_| allows_wide).ok_or_else(|| input.expected("a number")),
+                if let Ok(number) = JsonInput::parse(text.as_bytes(), &mut WorkBudget::for_bytes(text.len())) {
+                    return decimal(number, scale, limit);
                 }
+                let wide = wide.filter(|_| allows_wide).ok_or_else(|| input.expected("a number"))?;
+                if let Some(Limit::Precision(digits)) = limit
+                    && !fits_precision(&wide, digits, self.budget)?
+                {
+                    return Err(input.expected(&format!("a number with precision {digits} and scale {scale}")));
+                }
+                Ok(wide)
             }
             _ => input.bytes(),
         }
@@ -280,6 +289,32 @@ fn decimal(input: JsonInput<'_>, scale: usize, limit: Option<Limit>) -> Result<V
     }
     let spare = (unscaled ^ (unscaled >> 127)).leading_zeros() - 1;
     Ok(unscaled.to_be_bytes()[spare as usize / 8..].to_vec())
+}
+
+/// Whether a big-endian two's complement integer has at most `digits` decimal digits.
+fn fits_precision(bytes: &[u8], mut digits: u64, budget: &mut WorkBudget) -> Result<bool> {
+    let mut magnitude = bytes.to_vec();
+    if bytes.first().is_some_and(|first| *first >= 0x80) {
+        let mut carry = true;
+        for byte in magnitude.iter_mut().rev() {
+            (*byte, carry) = (!*byte).overflowing_add(carry.into());
+        }
+    }
+    while magnitude.iter().any(|byte| *byte != 0) {
+        if digits == 0 {
+            return Ok(false);
+        }
+        budget.spend(magnitude.len() as u64)?;
+        // Long division by at most 10^16, so that a remainder and the next byte fit in 64 bits.
+        let step = digits.min(16);
+        let (divisor, mut remainder) = (10_u64.pow(step as u32), 0);
+        for byte in &mut magnitude {
+            let dividend = remainder << 8 | u64::from(*byte);
+            (*byte, remainder) = ((dividend / divisor) as u8, dividend % divisor);
+        }
+        digits -= step;
+    }
+    Ok(true)
 }
 
 fn is_uuid(text: &str) -> bool {

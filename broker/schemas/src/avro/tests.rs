@@ -221,6 +221,7 @@ fn encodes_rows_losslessly_or_rejects_them() {
     let logical =
         |kind: &str, logical: &str| json!({"type": kind, "logicalType": logical, "precision": 22, "scale": 2});
     let (decimal, millis) = (logical("bytes", "decimal"), logical("long", "timestamp-millis"));
+    let wide = json!({"type": "bytes", "logicalType": "decimal", "precision": 40});
     let money = json!({"type": "fixed", "name": "M", "size": 2, "logicalType": "decimal", "precision": 4, "scale": 1});
     let defaults = json!({"type": "record", "name": "D", "fields": [
         {"name": "b", "type": "bytes", "default": "\u{ff}"},
@@ -244,6 +245,19 @@ fn encodes_rows_losslessly_or_rejects_them() {
         (&decimal, "1.28", ":1.28}"),
         (&decimal, "0.001", "at most 2 decimal places"),
         (&decimal, "1e20", "precision 22"),
+        // 10^40 - 1 and 10^40, then their negatives.
+        (
+            &wide,
+            r#""HWMp8cNcpL+rufVg//////8=""#,
+            r#":"HWMp8cNcpL+rufVg//////8="}"#,
+        ),
+        (&wide, r#""HWMp8cNcpL+rufVhAAAAAAA=""#, "precision 40"),
+        (
+            &wide,
+            r#""4pzWDjyjW0BURgqfAAAAAAE=""#,
+            r#":"4pzWDjyjW0BURgqfAAAAAAE="}"#,
+        ),
+        (&wide, r#""4pzWDjyjW0BURgqfAAAAAAA=""#, "precision 40"),
         (&money, "-0.1", ":-0.1}"),
         (
             &millis,
