@@ -8,10 +8,11 @@ mod keywords;
 
 use std::collections::{HashMap, HashSet};
 
+use super::comparison::{self, holds, incompatible, reasons, require};
 use super::outline::Part;
 use super::{Id, Json, NEVER, Node};
-use crate::validation_error::{Result, descend, mismatch};
-use crate::{ValidationError, WorkBudget};
+use crate::WorkBudget;
+use crate::validation_error::{Result, descend};
 
 /// Budget cost of comparing and memoizing a pair.
 const PAIR_STEPS: u64 = 16;
@@ -26,14 +27,7 @@ struct View<'c> {
 
 type Pair = [(*const Node, Part); 2];
 
-struct Comparison<'c> {
-    budget: &'c mut WorkBudget,
-    /// Pairs that are compatible, or assumed to be while they are compared, so that recursion terminates. `order` has
-    /// their insertion order.
-    assumed: HashSet<Pair>,
-    order: Vec<Pair>,
-    depth: usize,
-}
+type Comparison<'c> = comparison::Comparison<'c, Pair>;
 
 impl Json {
     pub(crate) fn incompatibilities(&self, writer: &Json, budget: impl Fn() -> WorkBudget) -> Result<Vec<String>> {
@@ -52,18 +46,12 @@ impl Json {
     }
 
     fn structural_conflicts(&self, writer: &Json, budget: &mut WorkBudget) -> Result<Vec<String>> {
-        let mut comparison = Comparison {
-            budget,
-            assumed: HashSet::new(),
-            order: Vec::new(),
-            depth: 0,
-        };
         let [reader, writer] = [self, writer].map(|schema| View {
             schema,
             id: schema.root,
             part: Part::Whole,
         });
-        reasons(comparison.compare(reader, writer))
+        reasons(Comparison::new(budget).compare(reader, writer))
     }
 }
 
@@ -145,21 +133,10 @@ impl Comparison<'_> {
         self.budget.spend(PAIR_STEPS)?;
         let (reader, writer) = (reader.resolved()?, writer.resolved()?);
         let pair = [reader, writer].map(|it| (std::ptr::from_ref(it.node()), it.part));
-        if reader.is_empty() || writer.id == NEVER || !self.assumed.insert(pair) {
+        if reader.is_empty() || writer.id == NEVER {
             return Ok(());
         }
-        let before = self.order.len();
-        self.order.push(pair);
-        self.depth = descend(self.depth)?;
-        let outcome = self.compare_parts(reader, writer);
-        self.depth -= 1;
-        if outcome.is_err() {
-            // Later pairs may have relied on this one.
-            self.order
-                .drain(before..)
-                .for_each(|pair| _ = self.assumed.remove(&pair));
-        }
-        outcome
+        self.prove_once(pair, |this| this.recurse(|this| this.compare_parts(reader, writer)))
     }
 
     fn compare_parts(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
@@ -177,7 +154,7 @@ impl Comparison<'_> {
             _ => Vec::new(),
         };
         for (reader, writer) in candidates {
-            if is_compatible(self.compare(reader, writer))? {
+            if holds(&self.compare(reader, writer))? {
                 return Ok(());
             }
         }
@@ -195,11 +172,7 @@ impl Comparison<'_> {
             }
             (Part::Not, Part::Not) => {
                 let [wanted, written] = [reader, writer].map(|it| it.at(it.node().not.unwrap_or(NEVER)));
-                require(
-                    is_compatible(self.compare(written, wanted))?,
-                    "NOT_TYPE_EXTENDED",
-                    "not",
-                )
+                require(holds(&self.compare(written, wanted))?, "NOT_TYPE_EXTENDED", "not")
             }
             (Part::Condition, Part::Condition) => Ok(()),
             _ if reads.outline.is_connect_bytes && writes.outline.is_connect_bytes => Ok(()),
@@ -252,7 +225,7 @@ impl Comparison<'_> {
         let start = writer.min(reads.len());
         for reader in (start..reads.len()).chain(0..start) {
             self.budget.spend(1)?;
-            if visited.contains(&reader) || !is_compatible(self.compare(reads[reader], writes[writer]))? {
+            if visited.contains(&reader) || !holds(&self.compare(reads[reader], writes[writer]))? {
                 continue;
             }
             visited.insert(reader);
@@ -269,35 +242,4 @@ impl Comparison<'_> {
         }
         Ok(false)
     }
-}
-
-/// Whether a comparison found no incompatibility. Running out of budget or depth stays an error.
-fn is_compatible(outcome: Result<()>) -> Result<bool> {
-    match outcome {
-        Ok(()) => Ok(true),
-        Err(ValidationError::Wrong { .. }) => Ok(false),
-        Err(other) => Err(other),
-    }
-}
-
-/// Converts a comparison's result to error messages.
-pub(super) fn reasons(outcome: Result<()>) -> Result<Vec<String>> {
-    match outcome {
-        Ok(()) => Ok(Vec::new()),
-        Err(ValidationError::Wrong { mut path, reason }) => {
-            path.reverse();
-            let (kind, reason) = reason.split_once(": ").unwrap_or_default();
-            Ok(vec![format!("{kind} at /{}: {reason}", path.join("/"))])
-        }
-        Err(other) => Err(other),
-    }
-}
-
-pub(super) fn require(condition: bool, kind: &str, what: &str) -> Result<()> {
-    let reason = format_args!("the reader's {what} may reject what the writer allows");
-    condition.then_some(()).ok_or_else(|| incompatible(kind, reason))
-}
-
-pub(super) fn incompatible(kind: &str, reason: impl std::fmt::Display) -> ValidationError {
-    mismatch(format!("{kind}: {reason}"))
 }

@@ -4,6 +4,7 @@
 //! `format` and the `content*` keywords are only annotations, which is the drafts' default. Dynamic references are
 //! resolved statically.
 
+mod comparison;
 mod compatibility;
 mod compile;
 mod keywords;

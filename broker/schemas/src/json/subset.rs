@@ -6,12 +6,10 @@
 mod keywords;
 mod unevaluated;
 
-use std::collections::HashSet;
-
-use super::compatibility::{incompatible, reasons, require};
+use super::comparison::{self, holds, incompatible, reasons, require};
 use super::validate::Checker;
 use super::{ANY, Id, Json, Node, Types};
-use crate::validation_error::{Result, clipped, descend};
+use crate::validation_error::{Result, clipped};
 use crate::{ValidationError, WorkBudget};
 
 /// Budget cost of checking and memoizing a claim.
@@ -36,29 +34,16 @@ enum Part {
 /// The proposition that a part of the reader's node accepts all the writer's values of the given types.
 type Claim = (Part, *const Node, *const Node, Types);
 
-struct Comparison<'c> {
-    budget: &'c mut WorkBudget,
-    /// Claims that are proved, or assumed during their own proof so that recursion terminates. `order` has their
-    /// insertion order.
-    assumed: HashSet<Claim>,
-    order: Vec<Claim>,
-    depth: usize,
-}
+type Comparison<'c> = comparison::Comparison<'c, Claim>;
 
 impl Json {
     /// Returns the reasons why this schema may reject a value of the writer. Empty if it provably accepts all of them.
     pub(crate) fn may_reject(&self, writer: &Json, budget: &mut WorkBudget) -> Result<Vec<String>> {
-        let mut comparison = Comparison {
-            budget,
-            assumed: HashSet::new(),
-            order: Vec::new(),
-            depth: 0,
-        };
         let [reader, writer] = [self, writer].map(|schema| NodeRef {
             schema,
             id: schema.root,
         });
-        reasons(comparison.accepts(reader, writer))
+        reasons(Comparison::new(budget).accepts(reader, writer))
     }
 }
 
@@ -110,19 +95,10 @@ impl Comparison<'_> {
             std::ptr::from_ref(writer.node()),
             types,
         );
-        if types == Types::NONE || !self.assumed.insert(claim) {
+        if types == Types::NONE {
             return Ok(());
         }
-        let before = self.order.len();
-        self.order.push(claim);
-        let proof = self.prove(part, reader, writer, types);
-        if proof.is_err() {
-            // Later proofs may have relied on this claim.
-            self.order
-                .drain(before..)
-                .for_each(|claim| _ = self.assumed.remove(&claim));
-        }
-        proof
+        self.prove_once(claim, |this| this.prove(part, reader, writer, types))
     }
 
     /// The writer's values satisfy each of its parts, so a proof for one part is enough.
@@ -219,21 +195,5 @@ impl Comparison<'_> {
             schema: at.schema,
             budget: self.budget,
         }
-    }
-
-    fn recurse(&mut self, prove: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        self.depth = descend(self.depth)?;
-        let proof = prove(self);
-        self.depth -= 1;
-        proof
-    }
-}
-
-/// Whether a proof succeeded. Running out of budget or depth stays an error.
-fn holds(proof: &Result<()>) -> Result<bool> {
-    match proof {
-        Ok(()) => Ok(true),
-        Err(ValidationError::Wrong { .. }) => Ok(false),
-        Err(other) => Err(other.clone()),
     }
 }

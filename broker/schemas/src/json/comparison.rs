@@ -1,0 +1,84 @@
+//! The state and results of a recursive comparison of two schemas, for [`compatibility`](super::compatibility) and
+//! [`subset`](super::subset).
+
+use std::collections::HashSet;
+use std::hash::Hash;
+
+use crate::validation_error::{Result, descend, mismatch};
+use crate::{ValidationError, WorkBudget};
+
+/// `C` identifies a claim about a reader's node and a writer's.
+pub(super) struct Comparison<'c, C> {
+    pub(super) budget: &'c mut WorkBudget,
+    pub(super) depth: usize,
+    /// Claims that are proved, or assumed during their own proof so that recursion terminates. `order` has their
+    /// insertion order.
+    assumed: HashSet<C>,
+    order: Vec<C>,
+}
+
+impl<'c, C: Copy + Eq + Hash> Comparison<'c, C> {
+    pub(super) fn new(budget: &'c mut WorkBudget) -> Self {
+        Comparison {
+            budget,
+            depth: 0,
+            assumed: HashSet::new(),
+            order: Vec::new(),
+        }
+    }
+
+    /// Proves a claim, unless it is already proved or assumed.
+    pub(super) fn prove_once(&mut self, claim: C, prove: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        if !self.assumed.insert(claim) {
+            return Ok(());
+        }
+        let before = self.order.len();
+        self.order.push(claim);
+        let proof = prove(self);
+        if proof.is_err() {
+            // Later proofs may have relied on this claim.
+            for claim in self.order.drain(before..) {
+                self.assumed.remove(&claim);
+            }
+        }
+        proof
+    }
+
+    pub(super) fn recurse(&mut self, prove: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        self.depth = descend(self.depth)?;
+        let proof = prove(self);
+        self.depth -= 1;
+        proof
+    }
+}
+
+/// Whether a proof succeeded. Running out of budget or depth stays an error.
+pub(super) fn holds(proof: &Result<()>) -> Result<bool> {
+    match proof {
+        Ok(()) => Ok(true),
+        Err(ValidationError::Wrong { .. }) => Ok(false),
+        Err(other) => Err(other.clone()),
+    }
+}
+
+/// Converts a comparison's result to error messages.
+pub(super) fn reasons(outcome: Result<()>) -> Result<Vec<String>> {
+    match outcome {
+        Ok(()) => Ok(Vec::new()),
+        Err(ValidationError::Wrong { mut path, reason }) => {
+            path.reverse();
+            let (kind, reason) = reason.split_once(": ").unwrap_or_default();
+            Ok(vec![format!("{kind} at /{}: {reason}", path.join("/"))])
+        }
+        Err(other) => Err(other),
+    }
+}
+
+pub(super) fn require(condition: bool, kind: &str, what: &str) -> Result<()> {
+    let reason = format_args!("the reader's {what} may reject what the writer allows");
+    condition.then_some(()).ok_or_else(|| incompatible(kind, reason))
+}
+
+pub(super) fn incompatible(kind: &str, reason: impl std::fmt::Display) -> ValidationError {
+    mismatch(format!("{kind}: {reason}"))
+}
