@@ -3,7 +3,7 @@
 use super::scan::quote;
 use super::{TEXT_ARRAY, finish};
 use crate::Type::{Any, AnyArray, Bool, Json, Jsonb, Record, Text};
-use crate::{Call, Error, Function, Result, Session, Type, Value, to_text};
+use crate::{Call, Error, Function, Result, Session, Type, Value, to_iso, to_text};
 
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -143,17 +143,9 @@ fn write_separated((of, value): Typed<'_>, comma: &str, session: &Session, out: 
 
 /// The output format, but with `true` and `false`, and timestamps as in ISO 8601.
 fn scalar_text(of: Type, value: &Value, session: &Session) -> Result<String> {
-    let mut text = to_text(of, value, session)?;
     match of {
-        Bool => text = value.bool().to_string(),
-        Type::Timestamp | Type::TimestampTz if !text.ends_with("infinity") => {
-            text = text.replacen(' ', "T", 1);
-            let end = text.trim_end_matches(" BC").len();
-            if text[..end - 2].ends_with(['+', '-']) {
-                text.insert_str(end, ":00");
-            }
-        }
-        _ => {}
+        Bool => Ok(value.bool().to_string()),
+        Type::Timestamp | Type::TimestampTz => Ok(to_iso(of, value, session)),
+        _ => to_text(of, value, session),
     }
-    Ok(text)
 }

@@ -18,6 +18,7 @@ mod to_number;
 
 pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
 pub use numeric::Numeric;
+pub(crate) use to_char::ordinal_suffix;
 
 use crate::{Aggregate, Error, Function, Result, Type};
 

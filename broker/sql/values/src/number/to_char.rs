@@ -190,20 +190,11 @@ impl<'a> Writer<'a> {
     }
 
     fn write_ordinal(&mut self, is_upper: bool) -> Result<()> {
-        let suffix = match self.digits {
+        self.out += match self.digits {
             _ if self.is_negative || self.template.has(Item::Point) => "",
             [b'#', ..] => "",
-            [.., b'1', b'0'..=b'9'] => "th",
-            [.., b'1'] => "st",
-            [.., b'2'] => "nd",
-            [.., b'3'] => "rd",
-            [.., b'0'..=b'9'] => "th",
+            [.., b'0'..=b'9'] => ordinal_suffix(self.digits, is_upper),
             _ => return Err(Error::new("22P02", "the value is not a number")),
-        };
-        self.out += &if is_upper {
-            suffix.to_ascii_uppercase()
-        } else {
-            suffix.to_owned()
         };
         Ok(())
     }
@@ -215,4 +206,15 @@ impl<'a> Writer<'a> {
     fn pad(&mut self) {
         self.out.extend((!self.is_compact).then_some(' '));
     }
+}
+
+pub(crate) fn ordinal_suffix(digits: &[u8], is_upper_case: bool) -> &'static str {
+    let suffixes = match digits {
+        [.., b'1', _] => ["th", "TH"],
+        [.., b'1'] => ["st", "ST"],
+        [.., b'2'] => ["nd", "ND"],
+        [.., b'3'] => ["rd", "RD"],
+        _ => ["th", "TH"],
+    };
+    suffixes[usize::from(is_upper_case)]
 }

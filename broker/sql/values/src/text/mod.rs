@@ -14,7 +14,7 @@ pub use quote::identifier as quote_identifier;
 
 pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
 
-use crate::{Aggregate, Call, Error, Function, Result, Session, Type, Value};
+use crate::{Aggregate, Error, Function, Result, Session, Type, Value};
 
 pub(crate) static FUNCTIONS: &[&[Function]] = &[
     strings::FUNCTIONS,
@@ -92,14 +92,4 @@ fn negative_length() -> Error {
 
 fn bit_length(bytes: usize) -> Result<Value> {
     (i32::try_from(bytes * 8).map(Value::from)).map_err(|_| Error::out_of_range(Type::Int4))
-}
-
-/// Builds an array, or the rows of a set-returning function, within the size limit.
-fn collect(values: impl Iterator<Item = Result<Value>>, call: &Call<'_>) -> Result<Value> {
-    let mut bytes = 0;
-    let checked = values.map(|value| {
-        bytes += value.as_ref().map_or(0, Value::size);
-        call.session.check_size(bytes).and(value)
-    });
-    checked.collect::<Result<_>>().map(Value::Array)
 }

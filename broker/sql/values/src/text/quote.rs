@@ -71,7 +71,7 @@ fn parse_ident(a: &[Value], call: &Call<'_>) -> Result<Value> {
         let is_valid = next.is_some() || rest.is_empty() || a.get(1).is_some_and(|is_strict| !is_strict.bool());
         Some(if is_valid { Ok(name.into()) } else { Err(invalid()) })
     });
-    super::collect(names, call)
+    crate::array::collect(names, call.session)
 }
 
 /// The identifier that the text starts with, and what follows it.

@@ -196,5 +196,5 @@ fn split(a: &[Value], call: &Call<'_>) -> Result<Value> {
         (text, delimiter) => &mut text.text().split(delimiter.text()),
     };
     let values = parts.map(|part| Ok(Some(Value::from(part)).filter(|it| Some(it) != a.get(2)).into()));
-    super::collect(values, call)
+    crate::array::collect(values, call.session)
 }

@@ -6,6 +6,7 @@ use super::calendar::{self, JULIAN_1970, MONTHS, SECOND, WEEKDAYS, is_finite, ye
 use super::convert;
 use super::pattern::{self, Field, Key, Node, ROMAN_MONTHS};
 use crate::Type::{Interval, Text, Timestamp, TimestampTz};
+use crate::number::ordinal_suffix;
 use crate::{Call, Error, Function, Result, Value, Zone};
 
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -115,7 +116,11 @@ impl<'a> Source<'a> {
             Key::Quarter if self.month == 0 => {}
             _ => {
                 self.write_number(field, out)?;
-                out.extend(field.ordinal.map(|is_upper_case| ordinal(&out[start..], is_upper_case)));
+                out.extend(
+                    field
+                        .ordinal
+                        .map(|upper| ordinal_suffix(&out.as_bytes()[start..], upper)),
+                );
                 return Ok(());
             }
         }
@@ -206,15 +211,4 @@ fn write_name(name: &str, field: &Field, out: &mut String) {
     if field.name.ends_with(|it: char| it.is_ascii_uppercase()) {
         out[start..].make_ascii_uppercase();
     }
-}
-
-fn ordinal(digits: &str, is_upper_case: bool) -> &'static str {
-    let suffixes = match digits.as_bytes() {
-        [.., b'1', _] => ["th", "TH"],
-        [.., b'1'] => ["st", "ST"],
-        [.., b'2'] => ["nd", "ND"],
-        [.., b'3'] => ["rd", "RD"],
-        _ => ["th", "TH"],
-    };
-    suffixes[usize::from(is_upper_case)]
 }

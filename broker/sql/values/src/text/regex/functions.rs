@@ -5,7 +5,8 @@ use std::ops::Range;
 use super::search::{Groups, Search};
 use super::{Pattern, compile_cached, rust};
 use crate::Type::{Array, Bool, Bpchar, Int4, Name, Text};
-use crate::text::{collect, length, like, prefix};
+use crate::array::collect;
+use crate::text::{length, like, prefix};
 use crate::{Call, Error, Function, Result, Type, Value};
 
 macro_rules! functions {
@@ -147,7 +148,7 @@ fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
 /// The groups, or the whole match if the pattern has none.
 fn group_texts(text: &str, groups: &Groups, call: &Call<'_>) -> Result<Value> {
     let groups = groups[usize::from(groups.len() > 1)..].iter().cloned();
-    collect(groups.map(|it| Ok(it.map(|span| &text[span]).into())), call)
+    collect(groups.map(|it| Ok(it.map(|span| &text[span]).into())), call.session)
 }
 
 fn regexp_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -162,7 +163,10 @@ fn regexp_matches(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (options, is_global) = split_global(flags(a, 2));
     with_matches(call, text_and_pattern(a), &options, 1, |mut all| {
         let rows = std::iter::from_fn(|| all.next_groups()).take(if is_global { usize::MAX } else { 1 });
-        collect(rows.map(|groups| group_texts(a[0].text(), &groups?, call)), call)
+        collect(
+            rows.map(|groups| group_texts(a[0].text(), &groups?, call)),
+            call.session,
+        )
     })
 }
 
@@ -213,7 +217,7 @@ fn split(a: &[Value], call: &Call<'_>) -> Result<Value> {
         let parts = splits.chain([Ok(text.len()..text.len())]);
         collect(
             parts.map(|found| found.map(|it| text[std::mem::replace(&mut from, it.end)..it.start].into())),
-            call,
+            call.session,
         )
     })
 }
