@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::execution::memory_pool::MemoryReservation;
-use values::{Call, Field, Type, Value};
+use values::{Call, Field, Type, Value, key};
 
 use super::Runtime;
 use crate::tree::{Cache, Id, Kind, Overload, RowIndex, Scalar};
@@ -237,13 +237,7 @@ impl<'a> Evaluator<'a> {
         let (rows, fields) = operands.split_last().expect("the last operand is the subquery");
         let (row, rows) = (self.eval_all(fields)?, self.eval_cow(rows)?);
         let (types, rows) = (fields.iter().map(|field| field.of), rows.array());
-        let row_key = |row: &[Value]| {
-            types
-                .clone()
-                .zip(row)
-                .flat_map(|(of, value)| key(of, value))
-                .collect::<Vec<_>>()
-        };
+        let row_key = |row: &[Value]| values::row_key(types.clone(), row);
         let has_null = |row: &[Value]| row.iter().any(Value::is_null);
         let index = index.0.get_or_init(|| RowIndex {
             keys: rows.iter().map(|row| row_key(row.array())).collect(),
@@ -289,10 +283,4 @@ pub(super) fn zip(sets: Vec<Value>) -> Value {
         Value::Array(row.chain([Value::Int(number as i64)]).collect())
     });
     Value::Array(rows.collect())
-}
-
-pub(super) fn key(of: Type, value: &Value) -> Vec<u8> {
-    let mut key = Vec::new();
-    values::sort_key(of, value, &mut key);
-    key
 }

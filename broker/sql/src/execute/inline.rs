@@ -176,12 +176,7 @@ impl Interpreter<'_> {
 }
 
 fn key(scalars: &[Scalar], values: &[Value]) -> Vec<u8> {
-    let mut key = Vec::new();
-    scalars
-        .iter()
-        .zip(values)
-        .for_each(|(scalar, value)| values::sort_key(scalar.of, value, &mut key));
-    key
+    values::row_key(scalars.iter().map(|scalar| scalar.of), values)
 }
 
 /// Like `Iterator::all`, but also stops at the first error.

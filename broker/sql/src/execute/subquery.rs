@@ -33,7 +33,7 @@ pub(crate) struct SubqueryResults {
 
 impl Subquery {
     pub(super) fn result(&self, operands: &[Value], runtime: &Arc<Runtime>) -> Result<Cow<'_, Value>> {
-        let ((operands, keys), mut key) = (operands.split_at(self.parameters.len()), Vec::new());
+        let (operands, keys) = operands.split_at(self.parameters.len());
         let by_key = match self
             .keyed
             .as_ref()
@@ -46,11 +46,7 @@ impl Subquery {
             None => None,
         };
         if let Some((keyed, by_key)) = by_key {
-            keyed
-                .keys
-                .iter()
-                .zip(keys)
-                .for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
+            let key = values::row_key(keyed.keys.iter().map(|column| column.of), keys);
             if let Some(rows) = by_key.get(&key) {
                 return self.combine(rows.clone()).map(Cow::Owned);
             }
@@ -61,6 +57,7 @@ impl Subquery {
                 &get_or_try(&self.results.default, || self.run(&nulls, None, runtime))?.0,
             ));
         }
+        let mut key = Vec::new();
         operands.iter().for_each(|value| arrays::encode(value, &mut key));
         if let Some(value) = self.results.by_parameters.lock().0.get(&key) {
             return Ok(Cow::Owned(value.clone()));
@@ -126,15 +123,11 @@ impl Subquery {
             "the keys follow the subquery's columns"
         );
         runtime.for_each_row(&keyed.relation, Arc::default(), |mut row| {
-            let (values, mut key) = (row.split_off(width), Vec::new());
+            let values = row.split_off(width);
             if values.iter().any(Value::is_null) {
                 return Ok(true);
             }
-            keyed
-                .keys
-                .iter()
-                .zip(&values)
-                .for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
+            let key = values::row_key(keyed.keys.iter().map(|column| column.of), &values);
             let key_bytes = ENTRY_BYTES + key.len();
             let rows = groups.entry(key).or_insert_with(|| Vec::with_capacity(1));
             if rows.len() < keyed.limit.min(self.rows_needed()) {

@@ -25,7 +25,7 @@ pub use error::{Error, Result};
 pub use format::{from_binary, from_text, to_binary, to_text};
 pub use function::{Accumulator, Aggregate, Body, Call, Function, aggregates, functions};
 pub use number::Numeric;
-pub use order::{compare, is_canonical, is_ordered, sort_key};
+pub use order::{compare, is_canonical, is_ordered, key, row_key, sort_key};
 pub use resolve::{Resolved, Signature, common_type, resolve};
 pub use session::{Objects, Options, Session};
 pub use text::quote_identifier;

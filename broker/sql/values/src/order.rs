@@ -25,13 +25,24 @@ pub fn compare(of: Type, left: &Value, right: &Value) -> Ordering {
         (Value::Float(left), Value::Float(right)) => float_key(*left).cmp(&float_key(*right)),
         (Value::Numeric(left), Value::Numeric(right)) => left.compare(right),
         (Value::Text(left), Value::Text(right)) if is_canonical(of) => left.cmp(right),
-        _ => {
-            let mut keys = [Vec::new(), Vec::new()];
-            sort_key(of, left, &mut keys[0]);
-            sort_key(of, right, &mut keys[1]);
-            keys[0].cmp(&keys[1])
-        }
+        _ => key(of, left).cmp(&key(of, right)),
     }
+}
+
+/// Returns the [`sort_key`] of one value.
+#[doc(hidden)]
+pub fn key(of: Type, value: &Value) -> Vec<u8> {
+    row_key([of], std::slice::from_ref(value))
+}
+
+/// Concatenates the [`sort_key`]s of a row's values.
+#[doc(hidden)]
+pub fn row_key(types: impl IntoIterator<Item = Type>, row: &[Value]) -> Vec<u8> {
+    let mut key = Vec::new();
+    for (of, value) in types.into_iter().zip(row) {
+        sort_key(of, value, &mut key);
+    }
+    key
 }
 
 /// Appends an order-preserving key, which is identical for equal values. No key is a prefix of another.

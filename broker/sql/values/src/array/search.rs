@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::collect;
 use crate::Type::{AnyArray, AnyElement, Array, Bool, Int4};
-use crate::{Call, Error, Function, Result, Type, Value, is_canonical, is_ordered, sort_key};
+use crate::{Call, Error, Function, Result, Type, Value, is_canonical, is_ordered, key};
 
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -88,12 +88,6 @@ fn equals(of: Type, wanted: &Value) -> impl Fn(&Value) -> bool {
             .as_ref()
             .map_or_else(|| it == wanted, |wanted| key(of, it) == *wanted)
     }
-}
-
-fn key(of: Type, value: &Value) -> Vec<u8> {
-    let mut key = Vec::new();
-    sort_key(of, value, &mut key);
-    key
 }
 
 fn element_type(call: &Call<'_>) -> Result<Type> {
