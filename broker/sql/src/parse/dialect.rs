@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
-use super::is_word;
 use crate::cancellation::Cancellation;
+use crate::statement::is_keyword;
 
 #[derive(Debug)]
 pub(super) struct Postgres {
@@ -71,7 +71,7 @@ impl Dialect for Postgres {
             | ExclamationMarkDoubleTilde
             | ExclamationMarkDoubleTildeAsterisk => Some(Ok(self.prec_value(Precedence::PgOther))),
             Token::Assignment => Some(Ok(self.prec_unknown())),
-            token if is_word(token, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
+            token if is_keyword(token, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
             // These words are operators in other dialects, but column aliases in PostgreSQL.
             Token::Word(word)
                 if !self.is_extended
@@ -104,7 +104,7 @@ impl Dialect for Postgres {
             Token::AtSign => (UnaryOperator::PGAbs, other),
             Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, other),
             Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, other),
-            _ if is_word(first, "interval")
+            _ if is_keyword(first, "interval")
                 && !self.is_extended
                 && !matches!(
                     second,
@@ -113,11 +113,11 @@ impl Dialect for Postgres {
             {
                 return Some(parser.parse_identifier().map(Expr::Identifier));
             }
-            _ if is_word(first, "values") && *second == Token::LParen => {
+            _ if is_keyword(first, "values") && *second == Token::LParen => {
                 return Some(parser.parse_query().map(Expr::Subquery));
             }
             // By default, sqlparser would end the operand of NOT after `EXISTS (...)`.
-            _ if is_word(first, "not") && is_word(second, "exists") => {
+            _ if is_keyword(first, "not") && is_keyword(second, "exists") => {
                 (UnaryOperator::Not, self.prec_value(Precedence::UnaryNot))
             }
             _ => return None,
@@ -130,7 +130,7 @@ impl Dialect for Postgres {
     }
 
     fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
-        is_word(&parser.peek_token_ref().token, "isnull").then(|| {
+        is_keyword(&parser.peek_token_ref().token, "isnull").then(|| {
             parser.advance_token();
             Ok(Expr::IsNull(Box::new(left.clone())))
         })

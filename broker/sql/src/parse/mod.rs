@@ -116,7 +116,3 @@ impl Visitor for References {
         ControlFlow::Continue(())
     }
 }
-
-fn is_word(token: &Token, wanted: &str) -> bool {
-    matches!(token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted))
-}

@@ -4,14 +4,14 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};
 
-use super::is_word;
+use crate::statement::is_keyword;
 use crate::{Fault, Result};
 
 pub(super) fn rewrite(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
     let is_at = |at: usize, words: &[&str]| {
         tokens
             .get(at)
-            .is_some_and(|it| words.iter().any(|word| is_word(&it.token, word)))
+            .is_some_and(|it| words.iter().any(|word| is_keyword(&it.token, word)))
     };
     let (mut all, mut at, mut fetch_end) = (Vec::with_capacity(tokens.len()), 0, None);
     while let Some(next) = tokens.get(at) {
