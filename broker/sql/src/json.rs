@@ -26,7 +26,7 @@ pub(crate) fn text(value: &str) -> Option<Cow<'_, str>> {
 }
 
 /// Converts bytes to text. Bytes that are invalid UTF-8 or contain NUL become `\x` and hex digits, so that distinct
-/// values stay distinct.
+/// binary values stay distinct. Text that already has this form is not escaped, and can equal one of them.
 pub(crate) fn text_or_hex(bytes: &[u8]) -> Cow<'_, str> {
     match str::from_utf8(bytes) {
         Ok(text) if !text.contains('\0') => Cow::Borrowed(text),
