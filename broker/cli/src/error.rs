@@ -24,7 +24,7 @@ impl ToolError {
         ToolError::Failed(problem.to_string())
     }
 
-    pub(crate) fn undecodable(problem: serde_json::Error) -> Self {
+    pub(crate) fn undecodable(problem: impl std::fmt::Display) -> Self {
         ToolError::Failed(format!("cannot decode the broker's response: {problem}"))
     }
 

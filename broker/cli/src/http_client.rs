@@ -39,10 +39,12 @@ pub(crate) struct HttpRequest {
 }
 
 impl HttpRequest {
-    pub(crate) fn get(path: String) -> Self {
+    pub(crate) fn new(method: Method, path: String, body: impl Into<Bytes>) -> Self {
         HttpRequest {
+            method,
             path,
-            ..HttpRequest::default()
+            headers: HeaderMap::new(),
+            body: body.into(),
         }
     }
 }
@@ -51,6 +53,17 @@ impl HttpRequest {
 pub(crate) struct HttpResponse {
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+}
+
+impl HttpResponse {
+    pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ToolError> {
+        serde_json::from_slice(&self.body).map_err(ToolError::undecodable)
+    }
+
+    pub(crate) fn is_json(&self) -> bool {
+        let kind = self.headers.get(header::CONTENT_TYPE);
+        kind.is_some_and(|kind| kind == "application/json")
+    }
 }
 
 /// The body of an error response.
@@ -75,6 +88,14 @@ impl HttpClient {
         HttpClient { brokers, ..self }
     }
 
+    pub(crate) async fn get(&self, path: &str) -> Result<HttpResponse, ToolError> {
+        self.send(HttpRequest::new(Method::GET, path.to_owned(), "")).await
+    }
+
+    pub(crate) async fn post(&self, path: &str, body: String) -> Result<HttpResponse, ToolError> {
+        self.send(HttpRequest::new(Method::POST, path.to_owned(), body)).await
+    }
+
     /// Sends a request to the first reachable broker, and reads the whole response.
     pub(crate) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, ToolError> {
         let exchange = async {
@@ -87,8 +108,9 @@ impl HttpClient {
         self.with_timeout(exchange).await
     }
 
-    /// Sends a request and streams the response. The timeout covers only the headers.
-    pub(crate) async fn stream(&self, request: HttpRequest) -> Result<LineStream, ToolError> {
+    /// Sends a GET and streams the response. The timeout covers only the headers.
+    pub(crate) async fn stream(&self, path: &str) -> Result<LineStream, ToolError> {
+        let request = HttpRequest::new(Method::GET, path.to_owned(), "");
         let response = self.with_timeout(self.start_request(request)).await?;
         Ok(LineStream {
             body: response.into_body(),
@@ -225,6 +247,11 @@ pub(crate) fn table_path(name: &str) -> String {
     format!("/kv/{}", url_encode(name))
 }
 
+/// `query` must already be percent-encoded.
+pub(crate) fn table_query(name: &str, query: &str) -> String {
+    format!("{}?{query}", table_path(name))
+}
+
 pub(crate) fn row_path(table_name: &str, key: &str) -> Result<String, ToolError> {
     match key {
         "" => Err(ToolError::Usage("the key must not be empty".to_owned())),
@@ -235,10 +262,4 @@ pub(crate) fn row_path(table_name: &str, key: &str) -> Result<String, ToolError>
 /// Percent-encodes a path segment or query value.
 pub(crate) fn url_encode(text: &str) -> String {
     percent_encode(text.as_bytes(), NON_ALPHANUMERIC).to_string()
-}
-
-pub(crate) fn is_json(headers: &HeaderMap) -> bool {
-    headers
-        .get(header::CONTENT_TYPE)
-        .is_some_and(|kind| kind == "application/json")
 }

@@ -2,14 +2,13 @@
 
 use std::io::{self, BufWriter, Write};
 
-use axum::http::Method;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
-use super::http_client::{HttpClient, HttpRequest};
+use super::http_client::HttpClient;
 use super::output::{Cell, Format, OutputArgs, Page, Report};
 
 const NUMERIC_TYPES: [&str; 6] = ["smallint", "integer", "bigint", "real", "double precision", "numeric"];
@@ -63,13 +62,7 @@ pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
 
 /// Runs a query and prints its result.
 pub(super) async fn run_query(http: &HttpClient, query: String, output: RowFormat) -> Result<(), ToolError> {
-    let request = HttpRequest {
-        method: Method::POST,
-        path: "/sql".to_owned(),
-        body: query.into(),
-        ..HttpRequest::default()
-    };
-    let body = http.send(request).await?.body;
+    let body = http.post("/sql", query).await?.body;
 
     let decode = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(ToolError::undecodable);
     match output {

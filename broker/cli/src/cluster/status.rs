@@ -6,7 +6,7 @@ use weir_health::status::{DegradedPartition, NodeStatus, QuorumStatus, Status};
 use super::safe_to_stop::SafeToStopArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{HttpClient, HttpRequest};
+use crate::http_client::HttpClient;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list};
 
 const MAX_NAMES_SHOWN: usize = 4;
@@ -106,9 +106,7 @@ pub(crate) async fn fetch(cluster: &ClusterArgs) -> Result<Status, ToolError> {
 }
 
 pub(super) async fn fetch_at(http: &HttpClient) -> Result<Status, ToolError> {
-    let response = http.send(HttpRequest::get("/cluster".to_owned()));
-
-    serde_json::from_slice(&response.await?.body).map_err(ToolError::undecodable)
+    http.get("/cluster").await?.json()
 }
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), ToolError> {

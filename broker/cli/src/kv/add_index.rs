@@ -10,7 +10,7 @@ use super::stats::await_unique_index;
 use super::{TableArgs, indexes};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, url_encode};
+use crate::http_client::{HttpClient, table_query, url_encode};
 
 /// How long to wait for the check whether the index would be empty.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -53,9 +53,6 @@ async fn warn_if_index_empty(args: &AddIndexArgs) -> Result<(), ToolError> {
         true => format!("where={}", url_encode(&format!("{} matches 'a'", fields[0]))),
         false => format!("order={}", url_encode(&fields.join(","))),
     };
-    let request = HttpRequest::get(format!(
-        "{}?explain&{search}",
-        http_client::table_path(&args.table.table)
-    ));
-    warn(&HttpClient::new(&args.cluster)?.send(request).await?.body)
+    let path = table_query(&args.table.table, &format!("explain&{search}"));
+    warn(&HttpClient::new(&args.cluster)?.get(&path).await?)
 }

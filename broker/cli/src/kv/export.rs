@@ -18,7 +18,7 @@ use super::transfer::{self, FormatName, STDIO_NAME, now_ms, plural, schema_rows,
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::error::{ToolError, did_you_mean};
-use crate::http_client::{self, HttpClient, HttpRequest};
+use crate::http_client::{HttpClient, table_query};
 use crate::output::human_bytes;
 use crate::signals;
 
@@ -150,8 +150,8 @@ impl TableCopy {
     pub(super) async fn read_raw(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
         if log.is_view {
             // Fails unless the view is running, which its log does not show.
-            let count = format!("{}?count", http_client::table_path(&log.topic.name));
-            HttpClient::new(cluster)?.send(HttpRequest::get(count)).await?;
+            let count = table_query(&log.topic.name, "count");
+            HttpClient::new(cluster)?.get(&count).await?;
         }
         let started_ms = now_ms();
         let mut spool = Spool::new(folder, started_ms)?;

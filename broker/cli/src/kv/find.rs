@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::scan::{self, ScanArgs};
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest};
+use crate::http_client::{HttpClient, table_query};
 
 #[derive(Debug, Args)]
 pub(super) struct FindArgs {
@@ -44,8 +44,8 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
 }
 
 async fn text_indexed_fields(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
-    let request = HttpRequest::get(format!("{}?stats", http_client::table_path(&args.table.table)));
-    let stats: IndexList = scan::decode(&HttpClient::new(&args.cluster)?.send(request).await?.body)?;
+    let path = table_query(&args.table.table, "stats");
+    let stats: IndexList = HttpClient::new(&args.cluster)?.get(&path).await?.json()?;
     let indexes = stats.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
     let indexes = indexes.filter(Index::is_text);
     Ok(indexes.flat_map(|index| index.fields().to_vec()).collect())

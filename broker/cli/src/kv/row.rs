@@ -11,7 +11,7 @@ use model::Revision;
 use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest};
+use crate::http_client::{HttpClient, HttpRequest, row_path};
 
 /// Up to this size, the buffer for standard input grows as needed.
 const SMALL_VALUE_BYTES: u64 = 4 << 20;
@@ -69,14 +69,12 @@ pub(super) struct DelArgs {
 }
 
 pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
-    let mut path = http_client::row_path(&args.table.table, &args.key)?;
+    let mut path = row_path(&args.table.table, &args.key)?;
     path.extend(args.reading.query_param().map(|param| format!("?{param}")));
-    let request = HttpRequest::get(path);
-    let response = HttpClient::new(&args.cluster)?.send(request).await;
+    let response = HttpClient::new(&args.cluster)?.get(&path).await;
     let response = missing_table::check(response, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
-    let is_json = http_client::is_json(&response.headers);
-    let end: &[u8] = if is_json { b"\n" } else { b"" };
+    let end: &[u8] = if response.is_json() { b"\n" } else { b"" };
     stdout
         .write_all(&response.body)
         .and_then(|()| stdout.write_all(end))
@@ -85,7 +83,7 @@ pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
 }
 
 pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
-    let mut path = http_client::row_path(&args.table.table, &args.key)?;
+    let mut path = row_path(&args.table.table, &args.key)?;
     path.extend(args.ttl.map(|ttl| format!("?ttl={ttl}")));
     let value = match &args.value {
         Some(value) => value.clone().into_bytes(),
@@ -119,7 +117,7 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
 pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
     let request = HttpRequest {
         method: Method::DELETE,
-        path: http_client::row_path(&args.table.table, &args.key)?,
+        path: row_path(&args.table.table, &args.key)?,
         headers: if_match(args.if_revision),
         ..HttpRequest::default()
     };

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, url_encode};
+use crate::http_client::{HttpClient, HttpResponse, table_query, url_encode};
 
 #[derive(Debug, Args)]
 pub(super) struct ScanArgs {
@@ -84,8 +84,8 @@ struct WarningResponse {
 }
 
 /// Prints the broker's warning that a query cannot match, if the response has one.
-pub(super) fn warn(response: &[u8]) -> Result<(), ToolError> {
-    if let Some(warning) = decode::<WarningResponse>(response)?.warning {
+pub(super) fn warn(response: &HttpResponse) -> Result<(), ToolError> {
+    if let Some(warning) = response.json::<WarningResponse>()?.warning {
         eprintln!("warning: {warning}");
     }
     Ok(())
@@ -101,19 +101,19 @@ pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolEr
     let mut stdout = BufWriter::new(std::io::stdout().lock());
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
-        let response = http.send(args.page_request(condition, left, after.as_deref())).await?;
-        warn(&response.body)?;
+        let response = http.get(&args.page_path(condition, left, after.as_deref())).await?;
+        warn(&response)?;
         if args.explain {
-            let plan: ExplainResponse = decode(&response.body)?;
+            let plan: ExplainResponse = response.json()?;
             let plan = writeln!(stdout, "{}", plan.explain).and_then(|()| stdout.flush());
             return plan.map_err(ToolError::from_output);
         }
         if args.count {
-            let counted: CountResponse = decode(&response.body)?;
+            let counted: CountResponse = response.json()?;
             writeln!(stdout, "{}", counted.count).map_err(ToolError::from_output)?;
             break;
         }
-        let page: Page<'_> = decode(&response.body)?;
+        let page: Page<'_> = response.json()?;
         for row in &page.rows {
             args.print(row, &mut stdout)?;
         }
@@ -127,7 +127,7 @@ pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolEr
 }
 
 impl ScanArgs {
-    fn page_request(&self, condition: &str, left: u64, after: Option<&str>) -> HttpRequest {
+    fn page_path(&self, condition: &str, left: u64, after: Option<&str>) -> String {
         let page_size = if self.count { u32::MAX.into() } else { 1_000 };
         let mut params = vec![format!("limit={}", left.min(page_size))];
         let given = [
@@ -146,18 +146,14 @@ impl ScanArgs {
                 .filter(|(_, flags)| *flags)
                 .map(|(name, _)| name.to_owned()),
         );
-        HttpRequest::get(format!(
-            "{}?{}",
-            http_client::table_path(&self.table.table),
-            params.join("&")
-        ))
+        table_query(&self.table.table, &params.join("&"))
     }
 
     fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {
         let printed = match self.output {
             RowFormat::Json => writeln!(out, "{}", one_line(row.get())),
             RowFormat::Text => {
-                let row: JsonRow<'_> = decode(row.get().as_bytes())?;
+                let row: JsonRow<'_> = serde_json::from_str(row.get()).map_err(ToolError::undecodable)?;
                 writeln!(out, "{}\t{}", escape_key(row.key_text()), one_line(row.value_text()))
             }
         };
@@ -178,9 +174,4 @@ fn escape_key(key: &str) -> String {
         letter => letter.to_string(),
     };
     key.chars().map(shown).collect()
-}
-
-pub(super) fn decode<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ToolError> {
-    serde_json::from_slice(json)
-        .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
 }

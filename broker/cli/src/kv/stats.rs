@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest};
+use crate::http_client::{HttpClient, table_query};
 use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
 const INDEX_BUILD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -107,9 +107,8 @@ impl Stats {
     }
 
     pub(crate) async fn fetch(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let request = HttpRequest::get(format!("{}?stats", http_client::table_path(table)));
-        let response = HttpClient::new(cluster)?.send(request).await?;
-        let stats: Stats = serde_json::from_slice(&response.body).map_err(ToolError::undecodable)?;
+        let http = HttpClient::new(cluster)?;
+        let stats: Stats = http.get(&table_query(table, "stats")).await?.json()?;
         let table = table.to_owned();
         Ok(Stats { table, ..stats })
     }

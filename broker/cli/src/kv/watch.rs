@@ -3,14 +3,13 @@
 use std::io::Write;
 use std::time::Duration;
 
-use axum::http::Method;
 use clap::Args;
 use serde_json::json;
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, LineStream, url_encode};
+use crate::http_client::{HttpClient, LineStream, table_path, table_query, url_encode};
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
@@ -38,18 +37,14 @@ pub(super) struct WatchArgs {
 }
 
 pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
-    let mut path = format!(
-        "{}?watch&prefix={}",
-        http_client::table_path(&args.table.table),
-        url_encode(&args.prefix)
-    );
+    let mut path = table_query(&args.table.table, &format!("watch&prefix={}", url_encode(&args.prefix)));
     if args.current {
         path += "&current";
     }
     path.extend(args.from.iter().map(|from| format!("&from={}", url_encode(from))));
     path.extend(args.group.iter().map(|group| format!("&group={}", url_encode(group))));
     let http = HttpClient::new(&args.cluster)?;
-    let mut events = http.stream(HttpRequest::get(path.clone())).await?;
+    let mut events = http.stream(&path).await?;
     let (mut left, mut id) = (args.limit.unwrap_or(u64::MAX), String::new());
     loop {
         print(args, &http, events, &mut left, &mut id).await?;
@@ -59,10 +54,10 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
         // The stream also ends if a replica moves, or if another broker that serves some of the partitions fails.
         tokio::time::sleep(RECONNECT_DELAY).await;
         if id.is_empty() {
-            events = http.stream(HttpRequest::get(path.clone())).await?;
+            events = http.stream(&path).await?;
             continue;
         }
-        let resumed = http.stream(HttpRequest::get(format!("{path}&from={id}"))).await;
+        let resumed = http.stream(&format!("{path}&from={id}")).await;
         events = resumed.inspect_err(|_| eprintln!("the broker closed the watch; to resume: --from {id}"))?;
     }
     if args.group.is_none() {
@@ -111,11 +106,6 @@ async fn commit_position(args: &WatchArgs, http: &HttpClient, id: &str) -> Resul
     let Some(group) = args.group.as_ref().filter(|_| !id.is_empty()) else {
         return Ok(());
     };
-    let request = HttpRequest {
-        method: Method::POST,
-        path: http_client::table_path(&args.table.table),
-        body: json!({ "group": group, "confirm": id }).to_string().into(),
-        ..HttpRequest::default()
-    };
-    http.send(request).await.map(drop)
+    let body = json!({ "group": group, "confirm": id }).to_string();
+    http.post(&table_path(&args.table.table), body).await.map(drop)
 }

@@ -8,7 +8,7 @@ use weir_health::{Facts, Finding, Severity};
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{HttpClient, HttpRequest};
+use crate::http_client::HttpClient;
 use crate::output::OutputArgs;
 
 /// The topic setting that enables tiering.
@@ -22,9 +22,8 @@ pub(crate) async fn fetch(cluster: &Cluster, args: &ClusterArgs) -> Result<Optio
     if !may_have_report(&cluster.describe().await?) {
         return Ok(None);
     }
-    let request = HttpRequest::get("/cluster/remote".to_owned());
-    match HttpClient::new(args)?.send(request).await {
-        Ok(response) => serde_json::from_slice(&response.body).map_err(ToolError::undecodable),
+    match HttpClient::new(args)?.get("/cluster/remote").await {
+        Ok(response) => response.json(),
         Err(error) if error.reason().starts_with(UNKNOWN_PATH) => Ok(None),
         Err(error) if error.reason().ends_with("400 Bad Request") => Err(ToolError::Failed(format!(
             "{}\n  the status of tiered storage needs http in weir.doors",

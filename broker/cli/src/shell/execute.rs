@@ -10,7 +10,7 @@ use super::display::{self, print};
 use super::statement::{COMMANDS, Statement};
 use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, url_encode};
+use crate::http_client::{HttpClient, HttpRequest, row_path, table_query, url_encode};
 use crate::kv::stats::Stats;
 use crate::kv::{missing_table, snapshot};
 use crate::output::OutputArgs;
@@ -34,18 +34,13 @@ pub(super) struct Row {
 pub(super) async fn execute(statement: Statement, cluster: &ClusterArgs) -> Result<(), ToolError> {
     let http = HttpClient::new(cluster)?;
     let send = async |method: Method, table: &str, key: &str, body: String| {
-        let request = HttpRequest {
-            method,
-            path: http_client::row_path(table, key)?,
-            body: body.into(),
-            ..HttpRequest::default()
-        };
+        let request = HttpRequest::new(method, row_path(table, key)?, body);
         missing_table::check(http.send(request).await, cluster, table, key).await
     };
     match statement {
         Statement::Get { table, key } => {
             let response = send(Method::GET, &table, &key, String::new()).await?;
-            print(&match http_client::is_json(&response.headers) {
+            print(&match response.is_json() {
                 true => display::json(&String::from_utf8_lossy(&response.body)),
                 false => display::bytes(&response.body),
             })
@@ -84,10 +79,10 @@ pub(super) async fn fetch_page(
     limit: u64,
     after: Option<&str>,
 ) -> Result<Page, ToolError> {
-    let mut path = format!("{}?scan&limit={}", http_client::table_path(table), limit.min(PAGE_ROWS));
+    let mut path = table_query(table, &format!("scan&limit={}", limit.min(PAGE_ROWS)));
     path.extend((!prefix.is_empty()).then(|| format!("&prefix={}", url_encode(prefix))));
     path.extend(after.map(|after| format!("&after={}", url_encode(after))));
-    serde_json::from_slice(&http.send(HttpRequest::get(path)).await?.body).map_err(ToolError::undecodable)
+    http.get(&path).await?.json()
 }
 
 async fn list(http: &HttpClient, table: &str, prefix: &str, limit: u64) -> Result<(), ToolError> {

@@ -1,13 +1,12 @@
 //! `weir view describe` and `weir view list`.
 
 use clap::Args;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use weir_view::{Description, ViewState};
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{HttpClient, HttpRequest, url_encode};
+use crate::http_client::{HttpClient, url_encode};
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 
 #[derive(Debug, Args)]
@@ -55,13 +54,14 @@ pub(super) async fn describe(args: &DescribeArgs) -> Result<(), ToolError> {
 }
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
-    let listed: ViewList = get(&args.cluster, "/views".to_owned()).await?;
+    let listed: ViewList = HttpClient::new(&args.cluster)?.get("/views").await?.json()?;
     args.output.show(&listed.views)
 }
 
 /// Returns the views of the topic with this name and id that the user may describe.
 pub(crate) async fn views_of(cluster: &ClusterArgs, topic: &str, id: &str) -> Result<Vec<ViewInfo>, ToolError> {
-    let ViewList { mut views } = get(cluster, format!("/views?source={}", url_encode(topic))).await?;
+    let path = format!("/views?source={}", url_encode(topic));
+    let ViewList { mut views } = HttpClient::new(cluster)?.get(&path).await?.json()?;
     views.retain(|it| it.definition.source_id == id);
     Ok(views)
 }
@@ -69,13 +69,9 @@ pub(crate) async fn views_of(cluster: &ClusterArgs, topic: &str, id: &str) -> Re
 impl DescribeArgs {
     /// `query` is empty or begins with `?`.
     pub(super) async fn fetch(&self, query: &str) -> Result<ViewInfo, ToolError> {
-        get(&self.cluster, format!("/views/{}{query}", url_encode(&self.name))).await
+        let path = format!("/views/{}{query}", url_encode(&self.name));
+        HttpClient::new(&self.cluster)?.get(&path).await?.json()
     }
-}
-
-async fn get<T: DeserializeOwned>(cluster: &ClusterArgs, path: String) -> Result<T, ToolError> {
-    let response = HttpClient::new(cluster)?.send(HttpRequest::get(path)).await?;
-    serde_json::from_slice(&response.body).map_err(ToolError::undecodable)
 }
 
 fn state_cell(state: ViewState) -> Cell {

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use crate::cluster_args::ClusterArgs;
 use crate::doctor::facts::Host;
-use crate::http_client::{HttpClient, HttpRequest};
+use crate::http_client::HttpClient;
 use weir_config::HostPort;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,8 +48,7 @@ pub(super) fn certificate_expiries(metrics: &str) -> impl Iterator<Item = (&str,
 
 /// Sends a GET with the cluster's TLS settings and credentials.
 async fn get_secured(args: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
-    let request = HttpRequest::get(path.to_owned());
-    let response = HttpClient::new(args).ok()?.at(address).send(request).await.ok()?;
+    let response = HttpClient::new(args).ok()?.at(address).get(path).await.ok()?;
     Some(String::from_utf8_lossy(&response.body).into_owned())
 }
 

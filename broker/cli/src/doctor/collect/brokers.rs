@@ -12,7 +12,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::doctor::facts::{Broker, Facts, Topic};
 use crate::doctor::listeners::Listener;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient};
+use crate::http_client::HttpClient;
 use client::Cluster;
 use client::admin::{self, Resource};
 use client::cluster::Node;
@@ -140,10 +140,9 @@ fn listener_address(listener: &Listener, known: &HostPort) -> HostPort {
 
 /// Estimates the skew in seconds from the HTTP `Date` header. A date within the round trip counts as no skew.
 async fn clock_skew(args: &ClusterArgs, address: &HostPort) -> Option<i64> {
-    let request = http_client::HttpRequest::get("/cluster".to_owned());
     let http = HttpClient::new(args).ok()?.at(address.clone());
     let before = Timestamp::now().as_second();
-    let response = http.send(request).await.ok()?;
+    let response = http.get("/cluster").await.ok()?;
     let after = Timestamp::now().as_second().max(before);
     let date = jiff::fmt::rfc2822::parse(response.headers.get(header::DATE)?.to_str().ok()?).ok()?;
     let remote = date.timestamp().as_second();

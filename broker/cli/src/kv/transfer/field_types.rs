@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest};
+use crate::http_client::{HttpClient, table_query};
 
 /// At least this many rows are examined, if the table has them.
 const SAMPLE_ROWS: u64 = 1_000;
@@ -20,14 +20,12 @@ struct Line<'l> {
 
 /// Scans the table until it has a sample and a value of each column. A column that no row has costs a scan of the whole table.
 pub(in crate::kv) async fn scan(http: &HttpClient, table: &str, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
-    let request = HttpRequest::get(format!("{}?all&scan", http_client::table_path(table)));
-    let mut lines = http.stream(request).await?;
+    let mut lines = http.stream(&table_query(table, "all&scan")).await?;
     let (mut types, mut rows) = (FieldTypes::wanting(columns), 0);
     while (rows < SAMPLE_ROWS || !types.is_complete())
         && let Some(text) = lines.next_line().await?
     {
-        let line: Line<'_> = serde_json::from_str(&text)
-            .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
+        let line: Line<'_> = serde_json::from_str(&text).map_err(ToolError::undecodable)?;
         match (line.value, line.message) {
             (Some(value), _) => types.note(value.get().as_bytes()),
             (None, Some(message)) => return Err(ToolError::Failed(message)),

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::{plural, table_writer, with_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest};
+use crate::http_client::{HttpClient, table_query};
 
 const LIMIT_SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
@@ -110,10 +110,7 @@ async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
 
 /// Opens the table, and returns its memory usage.
 async fn memory_used(http: &HttpClient, name: &str) -> Result<u64, ToolError> {
-    let request = HttpRequest::get(format!("{}?stats", http_client::table_path(name)));
-    let stats = serde_json::from_slice::<Stats>(&http.send(request).await?.body);
-    let stats =
-        stats.map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
+    let stats: Stats = http.get(&table_query(name, "stats")).await?.json()?;
     Ok(stats.memory)
 }
 

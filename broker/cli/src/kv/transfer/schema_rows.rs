@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use axum::http::Method;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use files::{Row, Rows, Spool};
@@ -13,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::{plural, run_blocking, with_hint};
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest};
+use crate::http_client::{HttpClient, table_path, table_query};
 
 /// A request is sent when it reaches either limit.
 const CHUNK_ROWS: usize = 2_000;
@@ -38,15 +37,14 @@ struct WriteResponse {
 
 /// Scans all rows into `spool`. This is not a point-in-time snapshot.
 pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
-    let request = HttpRequest::get(format!("{}?all&scan", http_client::table_path(table)));
-    let mut lines = http.stream(request).await?;
+    let mut lines = http.stream(&table_query(table, "all&scan")).await?;
     while let Some(text) = lines.next_line().await? {
         let Ok(line) = serde_json::from_str::<Line<'_>>(&text) else {
             let error = serde_json::from_str(&text).ok().as_ref().and_then(error_of);
-            return Err(error.unwrap_or_else(|| decode_error(&text)));
+            return Err(error.unwrap_or_else(|| ToolError::undecodable(&text)));
         };
         let key = line.key_bytes.map(|bytes| BASE64_STANDARD.decode(bytes)).transpose();
-        let key = key.map_err(decode_error)?;
+        let key = key.map_err(ToolError::undecodable)?;
         spool.put(Row {
             key: key.as_deref().unwrap_or(line.key.as_bytes()),
             value: line.value.get().as_bytes(),
@@ -81,13 +79,8 @@ pub(in crate::kv) async fn write_rows(http: &HttpClient, table: &str, mut rows: 
 
 /// Returns the result of each write.
 async fn write_chunk(http: &HttpClient, table: &str, writes: Vec<String>) -> Result<Vec<Value>, ToolError> {
-    let request = HttpRequest {
-        method: Method::POST,
-        path: http_client::table_path(table),
-        body: format!("{{\"writes\":[{}]}}", writes.join(",")).into(),
-        ..HttpRequest::default()
-    };
-    let written: WriteResponse = serde_json::from_slice(&http.send(request).await?.body).map_err(decode_error)?;
+    let body = format!("{{\"writes\":[{}]}}", writes.join(","));
+    let written: WriteResponse = http.post(&table_path(table), body).await?.json()?;
     Ok(written.results)
 }
 
@@ -114,8 +107,4 @@ fn send_chunks(rows: &mut Rows, sender: &mpsc::Sender<Vec<String>>) -> files::Re
 
 fn error_of(result: &Value) -> Option<ToolError> {
     Some(ToolError::Failed(result.get("message")?.as_str()?.to_owned()))
-}
-
-fn decode_error(problem: impl std::fmt::Display) -> ToolError {
-    ToolError::Failed(format!("cannot decode the broker's response: {problem}"))
 }
