@@ -4,12 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 
 use clap::Args;
-use client::Cluster;
 use client::admin::OffsetSpec;
-use client::consume::{Consumer, FetchOptions, Position};
 use files::{Row, Rows, Spool};
 use model::{KeyPartitioner, SkipReason};
 use serde::{Deserialize, Serialize};
@@ -70,7 +67,7 @@ pub(super) async fn run(args: &SkippedArgs) -> Result<(), ToolError> {
         return Err(unknown_topic(&cluster, name).await);
     };
     let rules = RowRules::of(&log.settings, log.topic.partitions.len() as i32)?;
-    let mut found = scan(&cluster, &log, &rules).await?;
+    let mut found = scan(&log, &rules).await?;
     let report = SkippedReport::of(&mut found, args.limit, rules.layout.partitioner)?;
     args.output.show(&report)?;
     match (report.records.len() as u64, found.count()) {
@@ -86,14 +83,11 @@ pub(super) async fn run(args: &SkippedArgs) -> Result<(), ToolError> {
 }
 
 /// Reads the committed records. Each value of the result is a [`SkippedRecord`] as JSON.
-async fn scan(cluster: &Arc<Cluster>, log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
+async fn scan(log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
     let starts = log.offsets(OffsetSpec::Earliest).await?;
     let spans: Vec<_> = starts.into_iter().zip(log.offsets(OffsetSpec::Latest).await?).collect();
     let total: u64 = spans.iter().map(|(start, end)| end.abs_diff(*start)).sum();
-    let positions = (0..)
-        .zip(spans)
-        .map(|(index, (next, end))| ((log.topic.name.clone(), index), Position { next, end: Some(end) }));
-    let mut consumer = Consumer::start(cluster.clone(), positions.collect(), FetchOptions::default());
+    let mut consumer = log.consume(spans);
     let progress = Progress::records(Some(total), total >= PROGRESS_THRESHOLD);
     let mut spool = Spool::new(&std::env::temp_dir(), 0)?;
     let (mut records, mut bytes, mut has_skipped, mut id) = (0, 0, false, Vec::new());

@@ -124,6 +124,13 @@ impl Log {
         Ok(offsets.map(|(found, end)| found.or(end).unwrap_or(0)).collect())
     }
 
+    /// Starts to read committed records. `ranges` has each partition's start and end offset, in partition order.
+    pub(in crate::kv) fn consume(&self, ranges: impl IntoIterator<Item = (i64, i64)>) -> Consumer {
+        let position = |(index, (next, end))| ((self.topic.name.clone(), index), Position { next, end: Some(end) });
+        let positions = (0..).zip(ranges).map(position).collect();
+        Consumer::start(self.cluster.clone(), positions, FetchOptions::default())
+    }
+
     /// Reads from these offsets to the end.
     ///
     /// Compaction can remove an unread record in favor of a newer one past the requested end, which would lose the row.
@@ -168,10 +175,7 @@ impl Log {
         let offsets: Vec<_> = ends.iter().zip(&from).map(|(end, from)| *end.max(from)).collect();
         let spans = || from.iter().copied().zip(offsets.iter().copied());
         let expected: u64 = spans().map(|(next, end)| end.abs_diff(next)).sum();
-        let positions = spans()
-            .zip(0..)
-            .map(|((next, end), index)| ((name.clone(), index), Position { next, end: Some(end) }));
-        let mut consumer = Consumer::start(self.cluster.clone(), positions.collect(), FetchOptions::default());
+        let mut consumer = self.consume(spans());
         let layout = Layout::of(&self.settings, self.topic.partitions.len() as i32)?;
         let progress = Progress::records(Some(expected), expected >= super::PROGRESS_THRESHOLD);
         let (mut records, mut bytes, mut key_buf) = (0, 0, Vec::new());

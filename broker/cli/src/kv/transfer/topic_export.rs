@@ -1,7 +1,6 @@
 //! Exports a topic that is not a table: every record that was committed when the export started.
 
 use client::admin::OffsetSpec;
-use client::consume::{Consumer, FetchOptions, Position};
 use files::{Format, RecordSpool, TopicRecord};
 
 use super::log::{self, Log};
@@ -73,10 +72,7 @@ pub(in crate::kv) async fn run(
 async fn read(log: &Log, starts: &[i64], ends: &[i64], spool: &mut RecordSpool) -> Result<Gaps, ToolError> {
     let ranges = || starts.iter().copied().zip(ends.iter().copied());
     let expected: u64 = ranges().map(|(start, end)| (end - start).max(0) as u64).sum();
-    let positions = ranges()
-        .zip(0..)
-        .map(|((next, end), index)| ((log.topic.name.clone(), index), Position { next, end: Some(end) }));
-    let mut consumer = Consumer::start(log.cluster.clone(), positions.collect(), FetchOptions::default());
+    let mut consumer = log.consume(ranges());
     let progress = Progress::records(Some(expected), expected >= PROGRESS_THRESHOLD);
     let (mut records, mut bytes, mut first_gaps) = (0, 0, starts.to_vec());
     while let Some(chunk) = consumer.next().await? {
