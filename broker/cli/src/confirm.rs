@@ -3,12 +3,11 @@
 use std::io::{self, BufRead, Write};
 
 use super::error::ToolError;
-use super::output::is_interactive;
+use super::output::{is_interactive, print_stderr};
 
 /// Prints a warning to standard error, in every output format.
 pub(super) fn warn(warning: &str) {
-    // Ignore errors: stderr may be closed.
-    let _ = writeln!(io::stderr(), "weir: warning: {warning}");
+    print_stderr(format_args!("weir: warning: {warning}"));
 }
 
 /// Prompts on a terminal, and otherwise proceeds. For commands that scripts already run without `--yes`.

@@ -1,6 +1,5 @@
 //! `weir iceberg`: exports a topic to an Apache Iceberg table.
 
-use std::fmt::Display;
 use std::io::Write;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -16,6 +15,7 @@ use tokio::time::MissedTickBehavior;
 use super::cluster_args::{ClusterArgs, block_on, existing_topic};
 use super::error::{ToolError, explain};
 use super::kv::snapshot::parse_interval;
+use super::output::print_stderr;
 use super::{dynamic_completion, signals};
 
 /// The upper bound for `--commit-bytes`. A commit's records are all held in memory.
@@ -199,9 +199,4 @@ fn error_message(problem: &Error) -> String {
         Error::Cluster(problem) => explain(problem),
         _ => problem.to_string(),
     }
-}
-
-fn print_stderr(line: impl Display) {
-    // Ignore errors: stderr may be closed.
-    let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -6,11 +6,10 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
-use super::status::short_list;
 use super::unknown_node;
 use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, plural};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, plural, short_list};
 use client::ClientError;
 use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};

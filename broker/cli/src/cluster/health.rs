@@ -68,14 +68,18 @@ impl Report for Health {
             Some(_) => Cell::bad(line),
             None => Cell::good(line),
         });
-        for (subject, finding) in group_by_cause(&self.findings) {
-            let text = format!("{subject}: {}", finding.detail);
-            page.line(match finding.severity {
-                Severity::Problem => Cell::bad(format!("problem  {text}")),
-                Severity::Warning => Cell::strong(format!("warning  {text}")),
-            });
-            page.line(Cell::plain(format!("         {}", finding.step)));
-        }
+        draw_findings(&self.findings, page);
+    }
+}
+
+pub(crate) fn draw_findings(findings: &[Finding], page: &mut Page) {
+    for (subject, finding) in group_by_cause(findings) {
+        let text = format!("{subject}: {}", finding.detail);
+        page.line(match finding.severity {
+            Severity::Problem => Cell::bad(format!("problem  {text}")),
+            Severity::Warning => Cell::strong(format!("warning  {text}")),
+        });
+        page.line(Cell::plain(format!("         {}", finding.step)));
     }
 }
 

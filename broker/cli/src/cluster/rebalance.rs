@@ -9,10 +9,9 @@ use node::metadata::rebalance::{
 };
 use serde::Serialize;
 
-use super::status::short_list;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list, plural};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list, plural, short_list};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const MIN_PRINT_INTERVAL: Duration = Duration::from_secs(2);

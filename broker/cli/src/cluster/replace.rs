@@ -3,12 +3,12 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::status::{self, short_list};
+use super::status;
 use super::unknown_node;
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, short_list};
 
 #[derive(Debug, Args)]
 pub(super) struct ReplaceArgs {

@@ -6,9 +6,10 @@ use clap::Args;
 use weir_health::status::{NodeStatus, RelayedLink, Status};
 
 use super::peer_links;
-use super::status::{self, short_list};
+use super::status;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
+use crate::output::short_list;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node must remain safe to stop, because another node that just stopped still counts as alive for three

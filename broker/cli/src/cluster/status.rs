@@ -7,9 +7,7 @@ use super::safe_to_stop::SafeToStopArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list};
-
-const MAX_NAMES_SHOWN: usize = 4;
+use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, short_list};
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
@@ -25,15 +23,6 @@ fn remark(partition: &DegradedPartition) -> Cell {
     match partition.stranded.iter().find(|it| it.damaged) {
         Some(damaged) => Cell::bad(format!("corrupt on node {}", damaged.node)),
         None => Cell::plain(if partition.moving { "reassigning" } else { "" }),
-    }
-}
-
-/// Joins the first few names and counts the rest: `a, b, c, d and 3 more`.
-pub(crate) fn short_list(names: &[String]) -> String {
-    let shown = names[..names.len().min(MAX_NAMES_SHOWN)].join(", ");
-    match names.len().saturating_sub(MAX_NAMES_SHOWN) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
     }
 }
 

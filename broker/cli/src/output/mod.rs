@@ -142,3 +142,18 @@ pub(super) fn plural(count: u64, noun: &str) -> String {
 pub(super) fn id_list(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
+
+/// Ignores errors, so that a command continues if stderr is closed.
+pub(super) fn print_stderr(line: impl std::fmt::Display) {
+    let _ = writeln!(io::stderr(), "{line}");
+}
+
+/// Joins the first few names and counts the rest: `a, b, c, d and 3 more`.
+pub(super) fn short_list(names: &[String]) -> String {
+    const MAX_NAMES_SHOWN: usize = 4;
+    let shown = names[..names.len().min(MAX_NAMES_SHOWN)].join(", ");
+    match names.len().saturating_sub(MAX_NAMES_SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}

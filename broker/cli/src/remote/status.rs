@@ -6,10 +6,11 @@ use clap_complete::ArgValueCompleter;
 use client::Cluster;
 use client::admin::OffsetSpec;
 use serde::Serialize;
+use weir_health::Finding;
 use weir_health::remote::{RemoteFault, RemoteReport, TieredTopic, Tiers, remote_findings};
-use weir_health::{Finding, Severity, group_by_cause};
 
 use super::report;
+use crate::cluster::health::draw_findings;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::dynamic_completion;
 use crate::error::ToolError;
@@ -209,13 +210,7 @@ impl Report for Status {
         if !self.findings.is_empty() {
             page.heading("findings");
         }
-        for (subject, finding) in group_by_cause(&self.findings) {
-            page.line(match finding.severity {
-                Severity::Problem => Cell::bad(format!("problem  {subject}: {}", finding.detail)),
-                Severity::Warning => Cell::strong(format!("warning  {subject}: {}", finding.detail)),
-            });
-            page.line(Cell::plain(format!("         {}", finding.step)));
-        }
+        draw_findings(&self.findings, page);
     }
 }
 

@@ -12,11 +12,11 @@ use client::{ClientError, Cluster};
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
 use serde::Serialize;
 
-use super::status::{self, short_list};
+use super::status;
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
 use crate::log::KeyArgs;
-use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, short_list};
 use weir_health::status::{DegradedPartition, OfflineReplica, Status};
 
 /// How long to wait for nodes to report their leaderless replicas, and later the new leaders.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
-use crate::cluster::status::short_list;
 use crate::doctor::facts::{Broker, Facts, Topic};
+use crate::output::short_list;
 
 /// With fewer replicas, a partition is unavailable if one is down.
 const MIN_SAFE_REPLICAS: usize = 3;

@@ -9,12 +9,13 @@ use model::SkipReason;
 
 use super::follow::Follower;
 use super::retry::{self, AttemptError};
-use super::{DatabaseTableArgs, GivenOptions, HEADING, print_stderr};
+use super::{DatabaseTableArgs, GivenOptions, HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::kv::export::{self, TableCopy};
 use crate::kv::transfer::log::{self, Log};
 use crate::kv::transfer::{plural, run_blocking, with_hint};
+use crate::output::print_stderr;
 
 /// What an export to a database takes.
 #[derive(Debug, Args)]

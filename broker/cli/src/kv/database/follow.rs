@@ -14,12 +14,12 @@ use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
 use super::export::{ToDatabase, read_rows};
-use super::print_stderr;
 use super::retry::{AttemptError, Retryable};
 use crate::cluster_args::ClusterArgs;
 use crate::kv::export;
 use crate::kv::transfer::log::{self, Log};
 use crate::kv::transfer::{now_ms, run_blocking};
+use crate::output::print_stderr;
 
 /// How often the end offsets are polled. Records that arrive in between share a transaction.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

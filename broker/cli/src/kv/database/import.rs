@@ -10,13 +10,14 @@ use files::{Destination, ImportOptions, Rows, Settings, has_schemas};
 
 use super::poll::Poller;
 use super::retry::{self, AttemptError};
-use super::{DatabaseTableArgs, GivenOptions, HEADING, print_stderr};
+use super::{DatabaseTableArgs, GivenOptions, HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
 use crate::kv::row;
 use crate::kv::transfer::log::Log;
 use crate::kv::transfer::{memory, plural, schema_rows, table_writer, with_hint};
+use crate::output::print_stderr;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
 const DEFAULT_OVERLAP: Duration = Duration::from_secs(60);

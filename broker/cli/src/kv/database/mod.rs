@@ -7,7 +7,6 @@ mod poll;
 mod retry;
 
 use std::fmt::Display;
-use std::io::Write;
 
 use clap::Args;
 use databases::{Address, TableAddress};
@@ -58,9 +57,4 @@ impl DatabaseTableArgs {
             None => Ok(None),
         }
     }
-}
-
-/// Ignores errors, so that the transfer continues if stderr is closed.
-fn print_stderr(line: impl Display) {
-    let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep};
 
 use super::export::read_rows;
 use super::import::{Import, table_settings};
-use super::print_stderr;
 use super::retry::{AttemptError, Retryable};
 use crate::kv::transfer::log::Log;
 use crate::kv::transfer::{memory, plural, run_blocking};
+use crate::output::print_stderr;
 
 pub(super) struct Poller<'p> {
     import: &'p Import<'p>,

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use databases::TableAddress;
 
-use super::print_stderr;
 use crate::error::ToolError;
+use crate::output::print_stderr;
 use crate::signals;
 
 /// The backoff doubles after each failed attempt.
