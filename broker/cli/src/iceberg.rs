@@ -14,8 +14,8 @@ use tokio::time::MissedTickBehavior;
 
 use super::cluster_args::{ClusterArgs, block_on, existing_topic};
 use super::error::{ToolError, explain};
-use super::kv::snapshot::parse_interval;
 use super::output::print_stderr;
+use super::time::parse_interval;
 use super::{dynamic_completion, signals};
 
 /// The upper bound for `--commit-bytes`. A commit's records are all held in memory.

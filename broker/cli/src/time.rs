@@ -1,4 +1,6 @@
-//! Parses and formats times.
+//! Parses and formats times and durations.
+
+use std::time::Duration;
 
 use jiff::civil::{Date, DateTime};
 use jiff::{Span, Timestamp, Zoned};
@@ -9,6 +11,8 @@ const EXPECTED: &str = "expected a time: -1h or 15m (ago), +1h (from now), now, 
 
 /// Smaller positive numbers are rejected: they are probably seconds, or dates without dashes.
 const MIN_TIMESTAMP_MS: i64 = 100_000_000_000;
+
+const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
 
 /// Parses an absolute or relative time into ms since 1970. The time zone defaults to the local one (`TZ`).
 pub(super) fn parse_time(text: &str) -> Result<i64, String> {
@@ -54,6 +58,26 @@ fn parse_date_or_span(text: &str, now: &Zoned) -> Option<Timestamp> {
     let is_past = span.is_positive() && !text.starts_with('+');
     let distance = if is_past { span.negate() } else { span };
     Some(now.checked_add(distance).ok()?.timestamp())
+}
+
+/// Parses a duration such as `90` or `30m` into seconds.
+pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
+    let expected = || "expected a number of seconds, or a duration such as 30m, 12h or 30d".to_owned();
+    if let Ok(seconds) = text.parse() {
+        return Ok(seconds);
+    }
+    let now = Zoned::now();
+    let span: Span = text.parse().map_err(|_| expected())?;
+    let end = now.checked_add(span).map_err(|_| expected())?;
+    u64::try_from(end.timestamp().as_second() - now.timestamp().as_second()).map_err(|_| expected())
+}
+
+pub(super) fn parse_interval(text: &str) -> Result<Duration, String> {
+    let period = Duration::from_secs(parse_seconds(text)?);
+    match period.is_zero() || period > MAX_INTERVAL {
+        true => Err("expected a duration between one second and one year".to_owned()),
+        false => Ok(period),
+    }
 }
 
 /// The current time, in ms since 1970.

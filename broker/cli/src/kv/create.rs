@@ -4,9 +4,9 @@ use clap::Args;
 use model::{Index, KeyFormat};
 
 use super::indexes;
-use super::row::parse_seconds;
 use super::transfer::log::Log;
 use crate::error::ToolError;
+use crate::time::parse_seconds;
 use crate::topic::create::{CreateOptions, create};
 
 /// The settings of a table that is created by its first write. The broker adds `compression.type`.

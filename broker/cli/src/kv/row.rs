@@ -5,13 +5,13 @@ use std::io::{Read, Write};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use clap::Args;
 use files::split::RecordLimit;
-use jiff::{Span, Zoned};
 use model::Revision;
 
 use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, HttpRequest, row_path};
+use crate::time::parse_seconds;
 
 /// Up to this size, the buffer for standard input grows as needed.
 const SMALL_VALUE_BYTES: u64 = 4 << 20;
@@ -123,18 +123,6 @@ pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
     };
     let deleted = HttpClient::new(&args.cluster)?.send(request).await.map(drop);
     missing_table::check(deleted, &args.cluster, &args.table.table, &args.key).await
-}
-
-/// Parses a duration such as `90` or `30m` into seconds.
-pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
-    let expected = || "expected a number of seconds, or a duration such as 30m, 12h or 30d".to_owned();
-    if let Ok(seconds) = text.parse() {
-        return Ok(seconds);
-    }
-    let now = Zoned::now();
-    let span: Span = text.parse().map_err(|_| expected())?;
-    let end = now.checked_add(span).map_err(|_| expected())?;
-    u64::try_from(end.timestamp().as_second() - now.timestamp().as_second()).map_err(|_| expected())
 }
 
 /// Reads standard input, up to the largest record size that any topic allows.

@@ -13,17 +13,16 @@ use objects::Location;
 use objects::object_store::ObjectStoreExt;
 use tokio::time::MissedTickBehavior;
 
+use super::TableArgs;
 use super::export::{self, TableCopy};
 use super::transfer::log::Log;
 use super::transfer::target::Target;
 use super::transfer::{self, file_error};
-use super::{TableArgs, row};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
 use crate::signals;
-
-const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
+use crate::time::parse_interval;
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotArgs {
@@ -161,12 +160,4 @@ fn create_dir_durably(path: &std::path::Path) -> std::io::Result<()> {
         .skip(1)
         .take(new)
         .try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
-}
-
-pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
-    let period = Duration::from_secs(row::parse_seconds(text)?);
-    match period.is_zero() || period > MAX_INTERVAL {
-        true => Err("expected a duration between one second and one year".to_owned()),
-        false => Ok(period),
-    }
 }

@@ -14,10 +14,10 @@ use super::{DatabaseTableArgs, GivenOptions, HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
-use crate::kv::row;
 use crate::kv::transfer::log::Log;
 use crate::kv::transfer::{memory, plural, schema_rows, table_writer, with_hint};
 use crate::output::print_stderr;
+use crate::time::parse_seconds;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
 const DEFAULT_OVERLAP: Duration = Duration::from_secs(60);
@@ -144,7 +144,7 @@ pub(super) fn table_settings(options: &ImportOptions) -> &Settings {
 fn parse_period(text: &str) -> Result<Duration, String> {
     let period = match text.strip_suffix("ms").and_then(|ms| ms.parse().ok()) {
         Some(ms) => Duration::from_millis(ms),
-        None => Duration::from_secs(row::parse_seconds(text)?),
+        None => Duration::from_secs(parse_seconds(text)?),
     };
     match period.is_zero() || period > MAX_PERIOD {
         true => Err("expected a duration greater than 0 and at most one day".to_owned()),
