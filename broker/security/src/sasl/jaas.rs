@@ -11,6 +11,8 @@ use crate::Properties;
 
 pub(super) const JAAS: &str = "sasl.jaas.config";
 
+pub(super) const MALFORMED_OPTION: &str = "has an option that is not written as name=\"value\"";
+
 pub(super) const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 pub(super) const MODULES: [(&str, Mechanism); 3] = [
     ("PlainLoginModule", Mechanism::Plain),
@@ -46,11 +48,7 @@ impl Jaas {
             "names an unsupported login module: use plain.PlainLoginModule, scram.ScramLoginModule or \
              oauthbearer.OAuthBearerLoginModule of org.apache.kafka.common.security",
         )?;
-        let (mut options, mut rest) = (Properties::default(), rest);
-        while let [Token::Text(name), Token::Equals, Token::Text(value), more @ ..] = rest {
-            options.set(name, value);
-            rest = more;
-        }
+        let (options, rest) = options(rest);
         match rest {
             [Token::End] => Ok(Jaas {
                 mechanism: Some(*mechanism),
@@ -58,7 +56,7 @@ impl Jaas {
             }),
             [] => Err("must end with a semicolon"),
             [Token::End, ..] => Err("has text after its semicolon: only one login module is supported"),
-            _ => Err("has an option that is not written as name=\"value\""),
+            _ => Err(MALFORMED_OPTION),
         }
     }
 
@@ -67,6 +65,16 @@ impl Jaas {
         let options = self.options.iter();
         options.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
     }
+}
+
+/// Returns the leading `name="value"` pairs, and the tokens after them.
+pub(super) fn options(mut tokens: &[Token]) -> (Properties, &[Token]) {
+    let mut options = Properties::default();
+    while let [Token::Text(name), Token::Equals, Token::Text(value), rest @ ..] = tokens {
+        options.set(name, value);
+        tokens = rest;
+    }
+    (options, tokens)
 }
 
 pub(super) enum Token {

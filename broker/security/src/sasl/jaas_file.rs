@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::Mechanism;
-use super::jaas::{FLAGS, MODULES, Token, file_tokens};
+use super::jaas::{FLAGS, MALFORMED_OPTION, MODULES, Token, file_tokens, options};
 use super::mechanism::is_kafka_class;
 use crate::Properties;
 
@@ -117,8 +117,6 @@ pub fn write_options(options: &Properties) -> String {
     options.iter().map(option).collect::<Vec<_>>().join(" ")
 }
 
-const MALFORMED_OPTION: &str = "has an option that is not written as name=\"value\"";
-
 /// The modules up to the closing brace, and the tokens after it.
 fn section(mut tokens: &[Token]) -> Result<(Vec<LoginModule>, &[Token]), &'static str> {
     let mut modules = Vec::new();
@@ -147,13 +145,4 @@ fn module(tokens: &[Token]) -> Result<(LoginModule, &[Token]), &'static str> {
         (_, [] | [Token::Close, ..]) => Err("needs a semicolon after the last option of a login module"),
         _ => Err(MALFORMED_OPTION),
     }
-}
-
-fn options(mut tokens: &[Token]) -> (Properties, &[Token]) {
-    let mut options = Properties::default();
-    while let [Token::Text(name), Token::Equals, Token::Text(value), rest @ ..] = tokens {
-        options.set(name, value);
-        tokens = rest;
-    }
-    (options, tokens)
 }
