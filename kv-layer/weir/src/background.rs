@@ -17,7 +17,8 @@ pub(crate) struct Background {
     is_cancelled: Arc<AtomicBool>,
 }
 
-struct Unpark(Thread);
+/// Wakes a task by unparking the thread that polls it.
+pub(crate) struct Unpark(pub(crate) Thread);
 
 impl Wake for Unpark {
     fn wake(self: Arc<Self>) {

@@ -4,12 +4,13 @@ use std::any::{Any, TypeId};
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::ops::Deref;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex};
 
 use model::{Column, Condition, Error, ExtendedTest, FieldPath, Pattern, Result, Test, Value, Words};
 use serde::Serialize;
 
 use super::Where;
+use crate::background::lock;
 
 /// A struct whose fields can be used in queries. Implemented by `#[derive(Collection)]`.
 #[diagnostic::on_unimplemented(
@@ -324,7 +325,7 @@ impl<R, V: Fields> Deref for Field<R, V> {
         static HANDLES: LazyLock<Mutex<HandleCache>> = LazyLock::new(Mutex::default);
 
         let within: Vec<_> = self.location.names().collect();
-        let mut cache = HANDLES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&HANDLES);
         let handles = *cache
             .entry((TypeId::of::<V::Handles<R>>(), within))
             .or_insert_with_key(|(_, within)| {

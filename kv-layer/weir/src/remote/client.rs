@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::Builder;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::address::{self, Address};
 use super::pool::{HttpRequest, IndexedTopic, Pool};
+use crate::background::lock;
 use crate::declared_indexes::DeclaredIndexes;
 
 /// Covers a request and its whole response. Longer than the broker's timeout, so that the broker's error arrives first.
@@ -76,20 +77,16 @@ impl Client {
         &self.pool
     }
 
-    fn lock_formats(&self) -> MutexGuard<'_, HashMap<Arc<str>, Values>> {
-        self.formats.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn cached_format(&self, topic: &str) -> Option<Values> {
-        self.lock_formats().get(topic).copied()
+        lock(&self.formats).get(topic).copied()
     }
 
     pub(super) fn cache_format(&self, topic: &Arc<str>, values: Values) {
-        self.lock_formats().insert(topic.clone(), values);
+        lock(&self.formats).insert(topic.clone(), values);
     }
 
     pub(super) fn clear_formats(&self) {
-        self.lock_formats().clear();
+        lock(&self.formats).clear();
     }
 
     /// Spawns a detached task on the network thread.

@@ -7,7 +7,7 @@ use std::error::Error as StdError;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use tokio::time::{sleep, timeout};
 use super::address::Address;
 use super::client::check_response;
 use super::retry::{Attempt, IdempotencyKeys};
+use crate::background::lock;
 
 /// Limits concurrent requests; further requests wait.
 pub(super) const MAX_CONNECTIONS: usize = 64;
@@ -59,14 +60,14 @@ pub(super) struct IndexedTopic(Mutex<Option<String>>);
 
 impl IndexedTopic {
     pub(super) fn id(&self) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 
     /// Takes the topic id from the `weir-topic` response header.
     fn update(&self, response: &Response<Incoming>) {
         let id = response.headers().get("weir-topic").and_then(|id| id.to_str().ok());
         if let Some(id) = id {
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
+            *lock(&self.0) = Some(id.to_owned());
         }
     }
 }
@@ -324,15 +325,14 @@ impl Pool {
     }
 
     fn take_idle(&self) -> Option<Connection> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.idle);
         idle.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT && !idle.connection.sender.is_closed());
         idle.pop().map(|idle| idle.connection)
     }
 
     fn release(&self, connection: Connection) {
         let since = Instant::now();
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.push(IdleConnection { connection, since });
+        lock(&self.idle).push(IdleConnection { connection, since });
     }
 
     fn no_response(&self, request: &HttpRequest, reason: &str) -> Error {

@@ -3,8 +3,8 @@
 //! Each write in flight has a key: a random name, reused with an increasing sequence number. A broker remembers only the latest request of
 //! each name, so a program that writes all day costs it no more memory than one that writes once.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::client::check_response;
 use super::pool::{HttpRequest, MAX_BACKOFF, MAX_CONNECTIONS, MIN_BACKOFF, Pool};
+use crate::background::lock;
 
 /// Retries stop this long after the first attempt.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(25);
@@ -67,10 +68,6 @@ impl IdempotencyKeys {
                 .store(headers.contains_key("weir-repeats"), Ordering::Relaxed);
         }
     }
-
-    fn free(&self) -> MutexGuard<'_, Vec<Attempt>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Pool {
@@ -80,14 +77,14 @@ impl Pool {
             return self.call(&request).await;
         }
         let _permit = self.idempotency.permits.acquire().await.ok();
-        let last = self.idempotency.free().pop();
+        let last = lock(&self.idempotency.free).pop();
         let first = Attempt {
             key: last.map_or_else(Uuid::new_v4, |last| last.key),
             sequence: last.map_or(1, |last| last.sequence + 1),
             age_ms: 0,
         };
         let response = self.retry(request, first).await;
-        self.idempotency.free().push(first);
+        lock(&self.idempotency.free).push(first);
         response
     }
 

@@ -2,8 +2,8 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
+use std::task::{Context, Poll, Waker};
+use std::thread;
 use std::time::Duration;
 use std::vec::IntoIter;
 
@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::client::{Client, check_response};
 use super::json::{self, bad_response};
 use super::pool::{HttpRequest, Pool};
+use crate::background::Unpark;
 
 /// Maximum wait between two chunks of a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
@@ -84,12 +85,6 @@ impl Iterator for Rows {
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {
-    struct Unpark(Thread);
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
     let mut future = pin!(future);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {

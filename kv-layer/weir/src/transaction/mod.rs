@@ -6,7 +6,7 @@ mod savepoint;
 mod search;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use model::{Commit, End, Error, KvRow, Precondition, PredicateRead, Result, Revi
 
 use crate::Weir;
 use crate::backend::Table;
+use crate::background::lock;
 use crate::collection::Row;
 pub use collection::CollectionIn;
 pub use kv::KvIn;
@@ -124,7 +125,7 @@ impl Transaction {
     }
 
     fn state(&self) -> MutexGuard<'_, BTreeMap<String, TableState>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Validates the reads, and commits the writes if `with_writes` is set.

@@ -1,11 +1,12 @@
 //! Savepoints: partial rollback of a transaction.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Error, Result};
 
 use super::{BufferedWrite, Transaction};
+use crate::background::lock;
 
 /// A point in a transaction to which it can roll back. Created by [`Transaction::savepoint`].
 #[derive(Debug, Clone)]
@@ -53,7 +54,7 @@ impl UndoLog {
 impl Transaction {
     /// Creates a savepoint for [`rollback_to`](Self::rollback_to).
     pub fn savepoint(&self) -> Savepoint {
-        let undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
+        let undo = lock(&self.undo);
         Savepoint {
             token: undo.token.clone(),
             steps: undo.steps.len(),
@@ -65,7 +66,7 @@ impl Transaction {
     /// are still validated at commit, because they may be the reason for the rollback.
     pub fn rollback_to(&self, savepoint: &Savepoint) -> Result<()> {
         let mut parts = self.state();
-        let mut undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut undo = lock(&self.undo);
         if !Arc::ptr_eq(&undo.token, &savepoint.token) {
             return Err(Error::invalid(
                 "the savepoint belongs to another transaction or an earlier attempt: create it inside the closure",
