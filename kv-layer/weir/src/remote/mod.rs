@@ -274,10 +274,6 @@ impl Table {
         self.post(body).await?.map(drop).ok_or_else(|| self.table_not_found())
     }
 
-    pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
-        self.fetch_indexes().await
-    }
-
     /// Returns whether the index existed.
     pub(crate) async fn drop_index(&self, index: &Index) -> Result<bool> {
         let body = TableBody {

@@ -54,6 +54,19 @@ pub(super) struct HttpRequest {
     pub(super) attempt: Option<Attempt>,
 }
 
+impl HttpRequest {
+    pub(super) fn get(path: String) -> Self {
+        HttpRequest {
+            method: Method::GET,
+            path,
+            body: Bytes::new(),
+            read_only: true,
+            indexed_topic: None,
+            attempt: None,
+        }
+    }
+}
+
 /// The id of the topic on which this client has created its declared indexes.
 #[derive(Debug, Default)]
 pub(super) struct IndexedTopic(Mutex<Option<String>>);
@@ -134,14 +147,7 @@ impl Pool {
             })
         })?;
         let address = &self.addresses[connection.broker];
-        let request = HttpRequest {
-            method: Method::GET,
-            path: "/kv".to_owned(),
-            body: Bytes::new(),
-            read_only: true,
-            indexed_topic: None,
-            attempt: None,
-        };
+        let request = HttpRequest::get("/kv".to_owned());
         let no_tables = || {
             Error::Unavailable(format!(
                 "{address} does not serve tables: it must be a Weir broker whose weir.doors includes http"

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::aggregate::hint_upgrade;
 use super::json::{self, TableBody, bad_response, parse};
+use super::pool::HttpRequest;
 use super::rows::{self, Rows};
 use super::{Table, json::Key};
 
@@ -68,23 +69,21 @@ fn select_param(shape: &impl Shape) -> Option<(&'static str, Value)> {
 
 impl Table {
     pub(super) async fn search(&self, query: Map<String, Value>) -> Result<Option<Bytes>> {
-        let find = Some(query);
-        self.post(TableBody {
-            find,
+        let request = self.search_request(query)?;
+        self.client.post(request).await.map_err(hint_upgrade)
+    }
+
+    fn search_request(&self, query: Map<String, Value>) -> Result<HttpRequest> {
+        self.request(TableBody {
+            find: Some(query),
             ..TableBody::default()
         })
-        .await
-        .map_err(hint_upgrade)
     }
 
     /// Streams all matching rows.
     async fn stream_all(&self, find: &Find, mut extra: Vec<(&str, Value)>) -> Result<Rows> {
         extra.push(("all", json!(true)));
-        let find = Some(params(find, &extra)?);
-        let request = self.request(TableBody {
-            find,
-            ..TableBody::default()
-        })?;
+        let request = self.search_request(params(find, &extra)?)?;
         Rows::spawn(&self.client, |pool, sender| rows::stream_lines(pool, request, sender))
             .begin()
             .await
@@ -180,7 +179,7 @@ impl Table {
         self.count(&Find::all(model::Condition::All), ()).await
     }
 
-    pub(super) async fn fetch_indexes(&self) -> Result<Vec<Index>> {
+    pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
         let query = params(&Find::all(model::Condition::All), &[("stats", json!(true))])?;
         match self.search(query).await? {
             Some(text) => Index::list(&parse::<StatsResponse>(&text)?.indexes.join(" ")),
@@ -212,11 +211,7 @@ impl Table {
             loop {
                 let mut extra = vec![("limit", json!(super::MAX_ROWS))];
                 extra.extend(after.take().map(|after| ("after", json!(after))));
-                let find = Some(params(&find, &extra)?);
-                let request = table.request(TableBody {
-                    find,
-                    ..TableBody::default()
-                })?;
+                let request = table.search_request(params(&find, &extra)?)?;
                 let Some(text) = rows::fetch_body(&pool, &request).await? else {
                     return Ok(());
                 };
@@ -242,6 +237,7 @@ impl Table {
 /// A stream of rows that the broker has already filtered.
 pub(crate) struct Matches<M> {
     rows: Rows,
+    /// Without the `embedded` feature, nothing else uses the type parameters of the backend's `Matches`.
     _matcher: M,
 }
 

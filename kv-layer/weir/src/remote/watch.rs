@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use http_body_util::BodyExt;
-use hyper::Method;
 use model::{Change, Error, Find, From, Result, WatchEvent, WatchPlace};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::mpsc;
@@ -139,14 +138,7 @@ impl Listener {
             From::Place(place) => format!("&from={place}"),
             From::Revision(revision) => format!("&from={revision}"),
         };
-        let request = HttpRequest {
-            method: Method::GET,
-            path: format!("{}{from}", self.path),
-            body: Bytes::new(),
-            read_only: true,
-            indexed_topic: None,
-            attempt: None,
-        };
+        let request = HttpRequest::get(format!("{}{from}", self.path));
         let response = match timeout(READ_TIMEOUT, self.pool.stream(&request)).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return Disconnect::Broken(error),
