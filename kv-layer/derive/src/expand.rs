@@ -136,7 +136,14 @@ fn expand_default(field: &Field, container: &SerdeAttrs) -> Option<TokenStream> 
         (Some(None), _) => quote!(<#whole as ::std::default::Default>::default()),
         (None, true) => {
             let name = field.name;
-            quote!(<Self as ::std::default::Default>::default().#name)
+            match container.value("default") {
+                Some(function) => {
+                    // serde reports an invalid path.
+                    let function: ExprPath = syn::parse_str(function).ok()?;
+                    quote!(#function().#name)
+                }
+                None => quote!(<Self as ::std::default::Default>::default().#name),
+            }
         }
         (None, false) => return None,
     };

@@ -204,3 +204,10 @@ fn default_topic_is_type_name_in_snake_case() {
         assert_eq!(snake_case(name), topic);
     }
 }
+
+#[test]
+fn missing_fields_use_the_default_function_of_the_struct() {
+    let source = r#"#[serde(default = "guest")] struct User { #[key] id: String, age: u32 }"#;
+    let code = expand(&syn::parse_str(source).unwrap()).unwrap().to_string();
+    assert!(code.replace(' ', "").contains("guest().age"), "{code}");
+}
