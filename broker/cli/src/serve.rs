@@ -255,7 +255,7 @@ impl ServeArgs {
             flag(
                 "--cluster-secret-file",
                 "weir.cluster.secret.file",
-                self.cluster_secret_file.as_deref().map(path_text),
+                self.cluster_secret_file.as_deref().map(secret_path_text),
             ),
             flag("--admin-user", "weir.admin.user", self.admin_user.clone().map(Ok)),
             flag(
@@ -358,6 +358,15 @@ fn path_text(path: &Path) -> Result<String, ConfigError> {
     }
 }
 
+/// Rejects a path that would change as a setting's value. A blank one would leave the secret unset.
+fn secret_path_text(path: &Path) -> Result<String, ConfigError> {
+    let text = path.to_str().filter(|text| text.trim() == *text && !text.is_empty());
+    text.map(str::to_owned).ok_or_else(|| ConfigError::Syntax {
+        origin: Origin::Flag("--cluster-secret-file"),
+        problem: format!("invalid path {path:?}: use a UTF-8 path without surrounding spaces"),
+    })
+}
+
 fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
     let failed = |source| LoadError::Read {
         path: path.to_owned(),
@@ -393,7 +402,7 @@ fn file_assignments(path: &Path, bytes: &[u8]) -> Vec<Result<Assignment, ConfigE
 
 #[cfg(test)]
 mod tests {
-    use super::qualified_name;
+    use super::{ServeArgs, qualified_name};
 
     #[test]
     fn finds_qualified_host_name_in_etc_hosts() {
@@ -414,5 +423,18 @@ mod tests {
         ] {
             assert_eq!(qualified_name("db1", without), None, "{without}");
         }
+    }
+
+    #[test]
+    fn cluster_secret_path_may_contain_a_comma_but_not_be_blank() {
+        let assignment = |path: &str| {
+            let args = ServeArgs {
+                cluster_secret_file: Some(path.into()),
+                ..ServeArgs::default()
+            };
+            args.flag_assignments().remove(0)
+        };
+        assert_eq!(assignment("/run/a,b").unwrap().value, "/run/a,b");
+        assert!(assignment(" ").is_err());
     }
 }
