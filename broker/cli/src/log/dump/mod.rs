@@ -40,7 +40,7 @@ use weir_config::encryption;
 
 /// The size limit for files that are read into memory: indexes, snapshots and checkpoints.
 const MAX_INDEX_BYTES: u64 = 1 << 30;
-/// A larger file of unknown type is an error.
+/// A larger file of unknown type is reported as a problem.
 const MAX_TEXT_BYTES: u64 = 1 << 20;
 const TXN_ENTRY_BYTES: usize = 34;
 const MAX_DESCRIPTORS: usize = 16;
@@ -347,7 +347,13 @@ impl<W: Write> Dump<'_, W> {
 
     fn dump_text(&mut self, path: &Path) -> Result<(), ToolError> {
         self.print_header(path, "text")?;
-        let bytes = self.read_file(path, MAX_TEXT_BYTES)?;
+        let bytes = match self.read_file(path, MAX_TEXT_BYTES) {
+            Ok(bytes) => bytes,
+            Err(error) if fs::metadata(path).is_ok_and(|it| it.len() > MAX_TEXT_BYTES) => {
+                return self.print_problem(None, error.reason().to_owned());
+            }
+            Err(error) => return Err(error),
+        };
         match std::str::from_utf8(&bytes) {
             Ok(_) if secrets::is_secret_file(path) && !self.args.show_secrets => self.print_line(secrets::HIDDEN),
             Ok(text) => text.lines().try_for_each(|line| self.print_line(line)),
@@ -523,5 +529,35 @@ fn control_text(key: Option<&[u8]>) -> String {
         Some([0, 1]) => "commit marker".to_owned(),
         Some(kind) => format!("control record of type {}", i16::from_be_bytes([kind[0], kind[1]])),
         None => "control record without a type".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn continues_after_a_large_unknown_file() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("a"), vec![0; MAX_TEXT_BYTES as usize + 1]).unwrap();
+        fs::write(dir.path().join("b"), "second file").unwrap();
+        let args = DumpArgs {
+            paths: Vec::new(),
+            records: false,
+            decode: false,
+            show_secrets: false,
+            output: DumpFormat::Text,
+            key: KeyArgs::default(),
+        };
+        let mut dump = Dump {
+            args: &args,
+            output: BufWriter::new(Vec::new()),
+            has_problem: false,
+            encrypted: None,
+        };
+        dump.dump_path(dir.path()).unwrap();
+        assert!(dump.has_problem);
+        let output = String::from_utf8(dump.output.into_inner().unwrap()).unwrap();
+        assert!(output.contains("second file"), "{output}");
     }
 }
