@@ -18,6 +18,7 @@ use super::file_name;
 use super::segment_file::{Entry, SegmentFile, trim_padding};
 use super::verify::{Report, VerifiedLog};
 use client::MAX_DECOMPRESSED_BYTES;
+use node::is_partition_name;
 
 const MAX_NOTES_PER_LOG: usize = 100;
 /// The largest index, snapshot or checkpoint that is read.
@@ -107,6 +108,12 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
 
 fn verify_partition(dir: &Path, is_clean: bool) -> LogSummary {
     let mut summary = verify_segments(&segments(dir), is_clean);
+    // Other directories, such as `lost+found`, need not be readable.
+    if is_partition_name(&file_name(dir))
+        && let Err(problem) = fs::read_dir(dir)
+    {
+        summary.log.unread = Some(format!("cannot list {}: {problem}", dir.display()));
+    }
 
     for path in entries(dir) {
         let name = file_name(&path);
@@ -398,5 +405,13 @@ mod tests {
             "{:?}",
             summary.log.notes
         );
+    }
+
+    #[test]
+    fn unlistable_partition_is_not_reported_as_ok() {
+        let dir = tempfile::tempdir().unwrap();
+        let is_unread = |name| verify_partition(&dir.path().join(name), true).log.unread.is_some();
+        assert!(is_unread("t-0"));
+        assert!(!is_unread("lost+found"));
     }
 }
