@@ -12,6 +12,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use super::cluster_args::ClusterArgs;
+use super::confirm::warn;
 use super::error::{ToolError, explain};
 use super::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
 use super::produce::CodecName;
@@ -169,14 +170,18 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
     };
     let deleted = cluster.delete_topics(&[&name]).await;
     let deleted = deleted.and_then(|outcomes| outcomes.into_iter().collect::<Result<(), _>>());
-    let results = measured?;
-    args.output.show(&results)?;
-    deleted.map_err(|problem| {
+    let deleted = deleted.map_err(|problem| {
         ToolError::Failed(format!(
             "cannot delete topic {name}: {}\n  delete it with `weir topic delete {name}`",
             explain(&problem)
         ))
-    })?;
+    });
+    if let (Err(_), Err(leftover)) = (&measured, &deleted) {
+        warn(leftover.reason());
+    }
+    let results = measured?;
+    args.output.show(&results)?;
+    deleted?;
     ToolError::reported_if(results.iter().any(|result| result.errors > 0))
 }
 
