@@ -2,17 +2,17 @@
 
 mod tie_breakers;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::admin::{Topic, TopicPartition};
-use client::cluster::Node;
+use client::cluster::{Cluster, Node};
 use serde::Serialize;
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, short_list};
 
 const PARTITIONS_PER_REQUEST: usize = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -108,10 +108,47 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    check_replicated(&cluster, &targets, wanted).await?;
     args.output.show(&ReplicateReport {
         replication_factor: wanted,
         partitions: targets.len(),
     })
+}
+
+/// A cancelled reassignment also ends, so its result must be checked. Waits, because a broker's metadata can lag.
+async fn check_replicated(
+    cluster: &Cluster,
+    targets: &[(TopicPartition, Vec<i32>)],
+    wanted: usize,
+) -> Result<(), ToolError> {
+    let targets = targets
+        .iter()
+        .map(|((topic, index), _)| (topic.as_str(), *index))
+        .collect();
+    let started = Instant::now();
+    loop {
+        let left = with_too_few_replicas(&cluster.topics().await?, &targets, wanted);
+        if left.is_empty() {
+            return Ok(());
+        }
+        if started.elapsed() >= cluster.timeout() {
+            return Err(ToolError::Failed(format!(
+                "still fewer than {wanted} replicas of {}: the reassignments were cancelled or changed\n  run the command again",
+                short_list(&left)
+            )));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn with_too_few_replicas(topics: &[Topic], targets: &BTreeSet<(&str, i32)>, wanted: usize) -> Vec<String> {
+    let partitions = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
+    partitions
+        .filter(|(name, it)| it.replicas.len() < wanted && targets.contains(&(name, it.index)))
+        .map(|(name, it)| format!("{name}-{}", it.index))
+        .collect()
 }
 
 /// Adds brokers until there are `wanted` replicas. Prefers racks with the fewest of these replicas, then brokers with
@@ -126,5 +163,30 @@ fn add_replicas(replicas: &mut Vec<i32>, wanted: usize, nodes: &[Node], load: &m
         let Some(best) = best else { return };
         replicas.push(best.id);
         *load.entry(best.id).or_default() += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_targets_whose_reassignment_was_cancelled() {
+        let partition = |index, replicas| client::admin::Partition {
+            index,
+            leader: None,
+            leader_epoch: None,
+            replicas,
+            isr: Vec::new(),
+            offline: Vec::new(),
+        };
+        let topic = Topic {
+            name: "t".to_owned(),
+            id: uuid::Uuid::nil(),
+            is_internal: false,
+            partitions: vec![partition(0, vec![1, 2]), partition(1, vec![1]), partition(2, vec![1])],
+        };
+        let targets = BTreeSet::from([("t", 0), ("t", 1), ("deleted", 0)]);
+        assert_eq!(with_too_few_replicas(&[topic], &targets, 2), ["t-1"]);
     }
 }
