@@ -186,7 +186,7 @@ async fn set_cordoned(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result
 }
 
 /// Returns the nodes that accept new replicas, which excludes drained nodes.
-async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
+pub(super) async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
     let mut eligible = Vec::new();
     for node in nodes {
         let settings = cluster.configs(&Resource::broker(node.id), false).await?;

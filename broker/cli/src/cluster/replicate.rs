@@ -10,6 +10,7 @@ use client::admin::{Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use serde::Serialize;
 
+use super::drain::uncordoned;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, short_list};
@@ -76,6 +77,8 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
                  --replication-factor"
         )));
     }
+    // Best effort: reassigning does not need the permission to read the brokers' settings.
+    let preferred = uncordoned(&cluster, nodes.clone()).await.unwrap_or_default();
     let mut load: BTreeMap<i32, usize> = BTreeMap::new();
     for id in topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas) {
         *load.entry(*id).or_default() += 1;
@@ -88,7 +91,7 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
                 Some(state) => state.listed.iter().copied().chain(state.broker).collect(),
                 None => partition.replicas.clone(),
             };
-            add_replicas(&mut replicas, wanted, &nodes, &mut load);
+            add_replicas(&mut replicas, wanted, &nodes, &preferred, &mut load);
             // Rotate to spread leadership: the first replica is the preferred leader.
             replicas.rotate_left(targets.len() % wanted);
             targets.push(((topic.name.clone(), partition.index), replicas));
@@ -151,15 +154,21 @@ fn with_too_few_replicas(topics: &[Topic], targets: &BTreeSet<(&str, i32)>, want
         .collect()
 }
 
-/// Adds brokers until there are `wanted` replicas. Prefers racks with the fewest of these replicas, then brokers with
-/// the fewest replicas overall.
-fn add_replicas(replicas: &mut Vec<i32>, wanted: usize, nodes: &[Node], load: &mut BTreeMap<i32, usize>) {
+/// Adds brokers until there are `wanted` replicas. Takes `preferred` brokers first, then racks with the fewest of these
+/// replicas, then brokers with the fewest replicas overall.
+fn add_replicas(
+    replicas: &mut Vec<i32>,
+    wanted: usize,
+    nodes: &[Node],
+    preferred: &[Node],
+    load: &mut BTreeMap<i32, usize>,
+) {
     while replicas.len() < wanted {
         let (used, free): (Vec<&Node>, Vec<&Node>) = nodes.iter().partition(|node| replicas.contains(&node.id));
         let in_rack = |node: &Node| used.iter().filter(|other| other.rack == node.rack).count();
         let best = free
             .into_iter()
-            .min_by_key(|node| (in_rack(node), load.get(&node.id).copied()));
+            .min_by_key(|node| (!preferred.contains(node), in_rack(node), load.get(&node.id).copied()));
         let Some(best) = best else { return };
         replicas.push(best.id);
         *load.entry(best.id).or_default() += 1;
@@ -188,5 +197,17 @@ mod tests {
         };
         let targets = BTreeSet::from([("t", 0), ("t", 1), ("deleted", 0)]);
         assert_eq!(with_too_few_replicas(&[topic], &targets, 2), ["t-1"]);
+    }
+
+    #[test]
+    fn cordoned_broker_is_chosen_last() {
+        let nodes = [1, 2, 3].map(|id| Node {
+            id,
+            address: "localhost:9092".parse().unwrap(),
+            rack: None,
+        });
+        let (mut replicas, mut load) = (vec![1], BTreeMap::from([(1, 5), (2, 5)]));
+        add_replicas(&mut replicas, 3, &nodes, &nodes[..2], &mut load);
+        assert_eq!(replicas, [1, 2, 3]);
     }
 }
