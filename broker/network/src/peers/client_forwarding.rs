@@ -27,7 +27,7 @@ const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct PeerServices {
     pub(super) tables: OnceLock<Arc<Tables>>,
     pub(super) table_rpc: OnceLock<Arc<TableRpc>>,
-    pub(super) views: super::view_rpc::ViewRpc,
+    pub(super) views: OnceLock<(tokio::runtime::Handle, super::view_rpc::Handler)>,
     handler: OnceLock<PeerHandler>,
 }
 
@@ -58,11 +58,8 @@ impl Cluster {
         let (stream, session) = self.auth.split_accepted(wire);
         stream.set_read_timeout(None)?;
         match (first, self.services.table_rpc.get(), self.services.tables.get()) {
-            (Some(MAGIC), Some(table_rpc), Some(tables)) => {
-                enable_keepalive(&stream)?;
-                table_rpc.serve(stream, session, tables.clone());
-            }
-            (Some(super::view_rpc::MAGIC), ..) => self.services.views.serve(stream, session)?,
+            (Some(MAGIC), Some(table_rpc), Some(tables)) => table_rpc.serve(stream, session, tables.clone()),
+            (Some(super::view_rpc::MAGIC), ..) => self.accept_view_rpc(stream, session)?,
             _ => handler(stream, session),
         }
         Ok(())

@@ -39,7 +39,7 @@ use super::handshake::Identity;
 use super::listen::Streams;
 use super::relay::Relayed;
 use super::secret::{self, SecretError};
-use super::{ForwardedRequests, brokers, client_forwarding, dial, file_transfer, listen, stalls};
+use super::{ForwardedRequests, client_forwarding, dial, file_transfer, listen, pool, stalls};
 
 pub(super) use roles::DeclaredSettings;
 
@@ -133,7 +133,7 @@ pub struct Cluster {
     pub(super) transfers: file_transfer::Transfers,
     runtime: Handle,
     pub(super) services: client_forwarding::PeerServices,
-    pub(super) brokers: brokers::BrokerPools,
+    pub(super) pools: pool::Pools,
     pub(super) stalls: stalls::Stalls,
     stopping: AtomicBool,
     stop_signal: (Mutex<()>, Condvar),
@@ -179,7 +179,7 @@ impl Cluster {
             transfers: file_transfer::Transfers::default(),
             runtime: Handle::current(),
             services: client_forwarding::PeerServices::default(),
-            brokers: brokers::BrokerPools::default(),
+            pools: pool::Pools::default(),
             stalls: stalls::Stalls::default(),
             stopping: AtomicBool::new(false),
             stop_signal: (Mutex::new(()), Condvar::new()),

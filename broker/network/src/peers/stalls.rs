@@ -27,8 +27,7 @@ impl Cluster {
         self.stalls
             .0
             .send_modify(|it| _ = it.insert(peer, last_heard + MAX_GAP));
-        self.brokers.close_idle(peer);
-        self.services.views.close_idle(peer);
+        self.pools.close_idle(peer);
     }
 
     pub(super) fn has_stalled_since(&self, peer: i32, connected: Instant) -> bool {

@@ -21,18 +21,17 @@ use parking_lot::Mutex;
 use security::client::Stream;
 use tables::{Network, RpcError, Tables, Task};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
+use super::rpc::{MAX_FRAME_BYTES, accept, check_length, read_frame};
 use super::{Cluster, Session};
 
 const LOG_TARGET: &str = "broker::peers::between_tables";
 
 /// The first byte of a table RPC connection.
 pub(super) const MAGIC: u8 = 0xF1;
-const MAX_FRAME_BYTES: usize = 1 << 30;
 /// Limits outgoing requests per peer, and incoming requests in total.
 const MAX_IN_FLIGHT: u32 = 1 << 16;
 /// How long shutdown waits for incoming requests to finish.
@@ -93,14 +92,7 @@ impl TableRpc {
     pub(super) fn serve(&self, socket: std::net::TcpStream, session: Option<Session>, tables: Arc<Tables>) {
         let permits = self.permits.clone();
         self.runtime.spawn(async move {
-            let served = async {
-                socket.set_nonblocking(true)?;
-                let socket = TcpStream::from_std(socket)?;
-                match session {
-                    Some(session) => serve_requests(session.over(Stream::below(socket)).await?, tables, permits).await,
-                    None => serve_requests(socket, tables, permits).await,
-                }
-            };
+            let served = async { serve_requests(accept(socket, session).await?, tables, permits).await };
             if let Err(error) = served.await {
                 tracing::debug!(target: LOG_TARGET, %error, "table RPC connection closed");
             }
@@ -148,7 +140,6 @@ async fn serve_requests(
 ) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let (mut reader, mut writer) = (BufReader::new(reader), BufWriter::new(writer));
-    reader.read_u8().await?;
     // A response holds its permit until it is written.
     let (sender, mut responses) = mpsc::unbounded_channel();
     let reading = async {
@@ -230,26 +221,12 @@ async fn send_requests(
 }
 
 async fn write(writer: &mut (impl AsyncWrite + Unpin), (id, bytes): Frame) -> io::Result<()> {
-    check_length(bytes.len())?;
+    let length = check_length(bytes.len(), MAX_FRAME_BYTES)?;
     writer.write_u64(id).await?;
-    writer.write_u32(bytes.len() as u32).await?;
+    writer.write_u32(length).await?;
     writer.write_all(&bytes).await
 }
 
 async fn read(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
-    let (id, length) = (reader.read_u64().await?, reader.read_u32().await?);
-    check_length(length as usize)?;
-    // Allocate as bytes arrive instead of trusting the declared length.
-    let mut bytes = Vec::new();
-    match reader.take(length.into()).read_to_end(&mut bytes).await? == length as usize {
-        true => Ok((id, bytes.into())),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
-}
-
-fn check_length(length: usize) -> io::Result<()> {
-    match length <= MAX_FRAME_BYTES {
-        true => Ok(()),
-        false => Err(io::Error::new(io::ErrorKind::InvalidData, "frame too large")),
-    }
+    Ok((reader.read_u64().await?, read_frame(reader, MAX_FRAME_BYTES).await?))
 }
