@@ -12,6 +12,7 @@ mod forward;
 mod gather;
 mod groups;
 pub(crate) mod idempotency;
+mod retry;
 mod route;
 mod row;
 mod search;
@@ -42,7 +43,7 @@ use weir_network::quotas::ByteThrottle;
 use crate::TableAuthorizer;
 use forward::Forwarder;
 use groups::WatchGroups;
-pub(crate) use route::Retry;
+pub(crate) use retry::Retry;
 use search::SearchSlots;
 pub(crate) use search::acquire_with_memory;
 pub(crate) use stream::ReplyStream;
@@ -66,8 +67,8 @@ pub(crate) struct TableService {
     /// For gathered queries. Their parts take `slots`, so sharing those could deadlock.
     gather_slots: SearchSlots,
     pub(crate) groups: Arc<WatchGroups>,
-    /// `None` outside a cluster.
-    forwarder: Option<Forwarder>,
+    is_clustered: bool,
+    forwarder: Forwarder,
 }
 
 /// Who makes a request, and how it arrived.
@@ -103,7 +104,8 @@ impl TableService {
         peers: Arc<InternalClient>,
     ) -> Self {
         TableService {
-            forwarder: tables.is_clustered().then(|| Forwarder::new(peers)),
+            is_clustered: tables.is_clustered(),
+            forwarder: Forwarder::new(peers),
             tables,
             authorizer,
             auto_create,

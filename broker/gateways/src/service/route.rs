@@ -1,4 +1,4 @@
-//! Routing and retries. A node with replicas of the rows reads them, and the leader of their partition writes them.
+//! Routing. A node with replicas of the rows reads them, and the leader of their partition writes them.
 //!
 //! A request is forwarded at most one hop. A node that receives one and cannot serve it does nothing and responds 421. The first node
 //! then routes again until the timeout, because an election takes only moments. Only a node that has applied part of a batch forwards the
@@ -6,84 +6,35 @@
 
 use std::fmt::Display;
 use std::slice;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::Error;
 use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
 use tables::{Route, Tables};
 
-use super::forward::{EncodedRequest, FORWARDED, ForwardError, Forwarder, HttpForm};
+use super::forward::{EncodedRequest, FORWARDED, ForwardError, HttpForm};
 use super::gather::Part;
+use super::retry::{Retry, wait_for_node_failure};
 use super::stream::{self, Source};
-use super::{CallOutput, Outcome, REQUEST_TIMEOUT, RequestContext, Result, TableService, offload};
+use super::{CallOutput, Outcome, RequestContext, Result, TableService, offload};
 
-/// The pause before a request is routed again.
-const BACKOFF: Duration = Duration::from_millis(25);
-/// How often to check whether the node that has a forwarded request has been replaced.
-const REPLACEMENT_POLL: Duration = Duration::from_millis(200);
-/// How long a read waits for a node that has its partitions.
-const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// The maximum size of a response that is decoded. The largest is a sample of 32 MiB of binary keys, each sent both escaped (6 bytes
 /// per byte) and in base64. A page that ends with a row of 100 MiB, the default `socket.request.max.bytes`, is smaller.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
-/// The retry schedule of one request, for this service and for Redis.
-pub(crate) struct Retry {
-    started: Instant,
-    /// The last time that any node was available for the request.
-    last_routable: Instant,
-}
-
-impl Retry {
-    pub(crate) fn start() -> Self {
-        let started = Instant::now();
-        Retry {
-            started,
-            last_routable: started,
-        }
-    }
-
-    pub(crate) fn time_left(&self) -> Duration {
-        REQUEST_TIMEOUT.saturating_sub(self.started.elapsed())
-    }
-
-    /// Whether there is no time for another attempt.
-    pub(crate) fn is_exhausted(&self) -> bool {
-        self.time_left() < BACKOFF
-    }
-
-    /// Pauses before the next attempt, or returns false to give up. A write waits for an election; a read that `lacks_replica` gives
-    /// up sooner.
-    pub(crate) async fn back_off(&mut self, lacks_replica: bool) -> bool {
-        if !lacks_replica {
-            self.last_routable = Instant::now();
-        }
-        if self.is_exhausted() || self.last_routable.elapsed() > NO_REPLICA_WAIT {
-            return false;
-        }
-        tokio::time::sleep(BACKOFF).await;
-        true
-    }
-}
-
 impl TableService {
     pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
-        let Some(forwarder) = &self.forwarder else {
+        if !self.is_clustered {
             return self.execute(context, request, &HttpForm::default()).await;
-        };
+        }
         if let Some(part) = Part::from_headers(context.headers)? {
             return Ok((Box::pin(self.serve_part(context, request, part)).await?, None));
         }
-        self.route_in_cluster(forwarder, context, request).await
+        self.route_in_cluster(context, request).await
     }
 
-    pub(super) async fn route_in_cluster(
-        &self,
-        forwarder: &Forwarder,
-        context: RequestContext<'_>,
-        request: &Request,
-    ) -> Result<CallOutput> {
+    pub(super) async fn route_in_cluster(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         let (mut retry, is_forwarded) = (Retry::start(), context.headers.contains_key(&FORWARDED));
         let form = HttpForm::default();
         loop {
@@ -91,14 +42,14 @@ impl TableService {
                 && !is_forwarded
                 && self.must_gather(table, operation)
             {
-                return Box::pin(self.gather(forwarder, context, table, operation)).await;
+                return Box::pin(self.gather(context, table, operation)).await;
             }
-            if let Some(reply) = self.split(forwarder, context, request).await {
+            if let Some(reply) = self.split(context, request).await {
                 return Ok((Outcome::Reply(reply?), None));
             }
             let at = target_node(request, &self.tables)?;
             let problem = match at {
-                Route::Here => match self.execute_here(forwarder, context, request, &form).await {
+                Route::Here => match self.execute_here(context, request, &form).await {
                     Err(error) if error.is_misdirected() && !is_forwarded => error.reason().to_owned(),
                     served => return served,
                 },
@@ -108,7 +59,7 @@ impl TableService {
                     let encoded = form.get(context, request).await?;
                     let forwarded = tokio::select! {
                         biased;
-                        forwarded = self.forward(forwarder, node, context, request, encoded, retry.time_left()) => forwarded,
+                        forwarded = self.forward(node, context, request, encoded, retry.time_left()) => forwarded,
                         error = self.wait_for_failover(node, request) => Err(error),
                     };
                     match forwarded {
@@ -132,7 +83,6 @@ impl TableService {
 
     async fn execute_here(
         &self,
-        forwarder: &Forwarder,
         context: RequestContext<'_>,
         request: &Request,
         form: &HttpForm,
@@ -141,7 +91,7 @@ impl TableService {
         if let Request::Table(table, Operation::Batch(writes)) = request
             && let Outcome::Reply(Reply::Results(results)) = &mut served.0
         {
-            Box::pin(self.resend_misdirected(forwarder, context, (table, writes), results)).await?;
+            Box::pin(self.resend_misdirected(context, (table, writes), results)).await?;
         }
         Ok(served)
     }
@@ -149,14 +99,13 @@ impl TableService {
     /// Forwards a request to `node`. The outer error is a transport failure; the inner result is the node's response.
     pub(super) async fn forward(
         &self,
-        forwarder: &Forwarder,
         node: i32,
         context: RequestContext<'_>,
         request: &Request,
         encoded: &EncodedRequest,
         timeout: Duration,
     ) -> Result<Result<Outcome>, ForwardError> {
-        let response = forwarder.send(node, context, encoded, timeout).await?;
+        let response = self.forwarder.send(node, context, encoded, timeout).await?;
         let status = response.status();
         if context.original.is_some() && status != 421 {
             return Ok(Ok(Outcome::Relayed(response)));
@@ -192,11 +141,8 @@ impl TableService {
     /// connections open, so a forwarded request would otherwise wait for its whole timeout.
     async fn wait_for_failover(&self, node: i32, request: &Request) -> ForwardError {
         loop {
-            tokio::time::sleep(REPLACEMENT_POLL).await;
-            if !self.authorizer.node.is_known_to_run(node)
-                && target_node(request, &self.tables) != Ok(Route::Node(node))
-            {
-                let reason = format!("node {node} has stopped responding");
+            let reason = wait_for_node_failure(&self.authorizer.node, node).await;
+            if target_node(request, &self.tables) != Ok(Route::Node(node)) {
                 return ForwardError { was_sent: true, reason };
             }
         }

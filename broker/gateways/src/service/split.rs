@@ -10,25 +10,19 @@ use model::Values;
 use table_api::{ApiError, Operation, Reply, Request, Table, Write, Written};
 use tables::Route;
 
-use super::forward::{FORWARDED, Forwarder};
+use super::forward::FORWARDED;
 use super::route::misdirected_error;
 use super::{RequestContext, Result, TableService, unexpected_reply};
 
 impl TableService {
     /// Returns `None` if the request needs no splitting. A forwarded batch is rejected instead of split, because its
     /// leaders have changed since it was routed.
-    pub(super) async fn split(
-        &self,
-        forwarder: &Forwarder,
-        context: RequestContext<'_>,
-        request: &Request,
-    ) -> Option<Result<Reply>> {
+    pub(super) async fn split(&self, context: RequestContext<'_>, request: &Request) -> Option<Result<Reply>> {
         let Request::Table(table, operation) = request else {
             return None;
         };
         let parts = SplitRequest {
             service: self,
-            forwarder,
             context: RequestContext {
                 original: None,
                 ..context
@@ -69,7 +63,6 @@ impl TableService {
     /// returns an error so that the caller reroutes the whole request.
     pub(super) async fn resend_misdirected(
         &self,
-        forwarder: &Forwarder,
         context: RequestContext<'_>,
         (table, writes): (&Table, &[Write]),
         results: &mut [Result<Written>],
@@ -90,7 +83,6 @@ impl TableService {
         };
         let parts = SplitRequest {
             service: self,
-            forwarder,
             context,
             table,
         };
@@ -125,7 +117,6 @@ fn by_node(nodes: impl Iterator<Item = Route>) -> Vec<Vec<usize>> {
 
 struct SplitRequest<'a> {
     service: &'a TableService,
-    forwarder: &'a Forwarder,
     context: RequestContext<'a>,
     table: &'a Table,
 }
@@ -136,7 +127,7 @@ impl SplitRequest<'_> {
     fn serve(&self, operation: Operation) -> BoxFuture<'_, Result<Reply>> {
         Box::pin(async move {
             let request = Request::Table(self.table.clone(), operation);
-            let served = self.service.route_in_cluster(self.forwarder, self.context, &request);
+            let served = self.service.route_in_cluster(self.context, &request);
             served.await?.0.into_reply()
         })
     }

@@ -18,18 +18,15 @@ use node::Node;
 use table_api::{ApiError, Operation, Output, Request, Table};
 use tables::{PartitionSet, Preference, Topic};
 
-use super::forward::{ForwardError, Forwarder, HttpForm};
+use super::forward::{ForwardError, HttpForm};
+use super::retry::wait_for_node_failure;
 use super::{CallOutput, Outcome, RequestContext, Result, Retry, TableService};
 pub(super) use merged::Merged;
 pub(super) use part::{Part, PartOptions, Step};
 
-/// How often to check whether a node that serves a part still sends heartbeats.
-const LIVENESS_POLL: Duration = Duration::from_millis(200);
-
 /// The state of one scatter-gather request.
 pub(super) struct Gather<'a> {
     service: &'a TableService,
-    forwarder: &'a Forwarder,
     context: RequestContext<'a>,
     table: Table,
     /// Used only for the table's definition, so it never waits for a partition.
@@ -59,7 +56,6 @@ impl TableService {
 
     pub(super) async fn gather(
         &self,
-        forwarder: &Forwarder,
         context: RequestContext<'_>,
         table: &Table,
         operation: &Operation,
@@ -72,7 +68,6 @@ impl TableService {
         }
         let gather = Gather {
             service: self,
-            forwarder,
             context: RequestContext {
                 original: None,
                 ..context
@@ -188,18 +183,8 @@ impl Gather<'_> {
         };
         tokio::select! {
             biased;
-            result = self.service.forward(self.forwarder, node, context, request, encoded, timeout) => result,
+            result = self.service.forward(node, context, request, encoded, timeout) => result,
             reason = wait_for_node_failure(self.node(), node) => Err(ForwardError { was_sent: true, reason }),
-        }
-    }
-}
-
-/// Waits until another node's heartbeats stop. A frozen node keeps its connections open.
-async fn wait_for_node_failure(local: &Node, node: i32) -> String {
-    loop {
-        tokio::time::sleep(LIVENESS_POLL).await;
-        if node != local.meta().node_id && !local.is_known_to_run(node) {
-            return format!("node {node} has stopped responding");
         }
     }
 }
