@@ -2,7 +2,7 @@
 //!
 //! [`commands`] has the command table. A string is one row; every other type is a [`collection`], whose record keys
 //! [`layout`] defines. [`lua`] runs scripts, [`subscriptions`] tracks Pub/Sub subscribers, and [`waiters`] tracks
-//! blocked clients.
+//! blocked clients. [`parse`] reads the Redis protocol (RESP), and [`reply`] writes it.
 
 pub mod batch_rows;
 mod bitfield;
@@ -27,6 +27,8 @@ pub mod lua;
 #[doc(hidden)]
 pub mod memory;
 pub mod number;
+#[doc(hidden)]
+pub mod parse;
 pub mod reply;
 pub mod rows;
 pub mod scan;

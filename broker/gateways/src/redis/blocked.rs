@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::blocked_remote::{RemoteWait, WAITING};
 use super::commands::Command;
-use super::forward::parse_error;
 use super::parse::Commands;
+use super::parse::reply::parse_error;
 use super::reply::Replies;
 use super::rows::Halt;
 use super::runner::{BatchInput, Runner};

@@ -10,8 +10,8 @@ use redis_commands::scan::LARGEST_PAGE;
 use weir_network::audit::Ending;
 
 use super::commands::{Command, KeyspaceCommand};
-use super::forward::{parse_error, split_array};
 use super::parse::Commands;
+use super::parse::reply::{parse_error, split_array, split_header};
 use super::reply::Replies;
 use super::rows::{Done, Halt};
 use super::runner::Runner;
@@ -127,16 +127,11 @@ fn database_of(table: &str) -> Option<i32> {
 }
 
 fn parse_page(reply: &[u8]) -> Option<(Bytes, Vec<Bytes>)> {
-    let first_line = |reply: &[u8]| reply.iter().position(|byte| *byte == b'\n');
-    let bulk = |reply: &[u8]| {
-        Some(Bytes::copy_from_slice(
-            reply.get(first_line(reply)? + 1..reply.len() - 2)?,
-        ))
-    };
+    let bulk = |reply| split_header(reply)?.1.strip_suffix(b"\r\n").map(Bytes::copy_from_slice);
     let [cursor, keys] = split_array(reply, 2)?[..] else {
         return None;
     };
-    let count = number::whole(keys.get(1..first_line(keys)?)?.trim_ascii_end())?;
+    let (count, _) = split_header(keys)?;
     let keys = split_array(keys, usize::try_from(count).ok()?)?.into_iter().map(bulk);
     Some((bulk(cursor)?, keys.collect::<Option<_>>()?))
 }

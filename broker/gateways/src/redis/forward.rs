@@ -12,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use node::Node;
 use redis_commands::memory::{Charge, OUT_OF_MEMORY, SMALL};
@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use weir_network::peers::Cluster;
 
 use super::commands::Command;
-use super::rows::Halt;
+use super::parse::reply::first_reply_len;
 
 /// Sets the database and RESP version for the commands that follow.
 pub(super) const FOR: &[u8] = b"WEIR.FOR";
@@ -72,7 +72,6 @@ impl ForwardOutcome {
     /// Fails the commands whose replies do not fit in memory. Reads are forwarded again after the client has received
     /// the earlier replies.
     fn out_of_memory(&mut self, commands: &[&[Bytes]]) {
-        let is_read_only = |args: &&[Bytes]| Command::of(args).is_ok_and(|command| command.flags.contains(&"readonly"));
         let (count, doubt) = match commands[self.replies.len()..].iter().all(is_read_only) {
             true => (self.replies.len().max(1), ""),
             false if self.is_in_doubt => (
@@ -272,20 +271,13 @@ async fn read_reply(
     }
 }
 
+/// Whether a command is safe to send again if its outcome is unknown.
+pub(super) fn is_read_only(args: &&[Bytes]) -> bool {
+    Command::of(args).is_ok_and(|command| command.flags.contains(&"readonly"))
+}
+
 pub(super) fn is_elsewhere(reply: &[u8]) -> bool {
     (reply.strip_prefix(b"-")).is_some_and(|error| error.starts_with(ELSEWHERE.as_bytes()))
-}
-
-/// Returns the error if `reply` is an error reply.
-pub(super) fn parse_error(reply: &[u8]) -> Option<Halt> {
-    let error = reply.strip_prefix(b"-")?.trim_ascii_end();
-    Some(Halt::Error(String::from_utf8_lossy(error).into_owned().into()))
-}
-
-/// Splits `reply` into its elements if it is an array of length `count`.
-pub(super) fn split_array(reply: &[u8], count: usize) -> Option<Vec<&[u8]>> {
-    let mut rest = reply.strip_prefix(format!("*{count}\r\n").as_bytes())?;
-    (0..count).map(|_| rest.split_off(..first_reply_len(rest)?)).collect()
 }
 
 fn encode_command(args: &[Bytes], out: &mut BytesMut) {
@@ -295,34 +287,6 @@ fn encode_command(args: &[Bytes], out: &mut BytesMut) {
         out.extend_from_slice(arg);
         out.extend_from_slice(b"\r\n");
     }
-}
-
-/// The length of the first reply in `bytes`, or `None` if it is incomplete.
-fn first_reply_len(mut bytes: &[u8]) -> Option<usize> {
-    let all = bytes.len();
-    let mut missing = 1_u64;
-    while missing > 0 {
-        let line = bytes.windows(2).position(|end| end == b"\r\n")?;
-        let (kind, number) = (*bytes.first()?, str::from_utf8(bytes.get(1..line)?).ok());
-        let count = || {
-            number
-                .and_then(|number| number.parse::<i64>().ok())
-                .unwrap_or(0)
-                .max(-1)
-        };
-        bytes.advance(line + 2);
-        missing -= 1;
-        match kind {
-            b'$' | b'=' | b'!' if count() >= 0 => {
-                let length = usize::try_from(count()).ok()?.checked_add(2)?;
-                bytes = bytes.get(length..)?;
-            }
-            b'*' | b'~' | b'>' => missing += count().max(0) as u64,
-            b'%' => missing += 2 * count().max(0) as u64,
-            _ => {}
-        }
-    }
-    Some(all - bytes.len())
 }
 
 #[cfg(test)]
@@ -363,34 +327,5 @@ mod tests {
         let requests = connection.round_trip(("0", false), &commands, &mut outcome);
         assert!(timeout(Duration::from_secs(60), requests).await.unwrap().is_some());
         assert_eq!(outcome.replies.len(), commands.len());
-    }
-
-    #[test]
-    fn finds_reply_boundary_for_each_resp_type() {
-        let replies = [
-            &b"+OK\r\n"[..],
-            b"-ERR no\r\n",
-            b":41\r\n",
-            b"_\r\n",
-            b"$-1\r\n",
-            b"$0\r\n\r\n",
-            b"$5\r\na\r\nbc\r\n",
-            b"*-1\r\n",
-            b"*0\r\n",
-            b"*3\r\n$1\r\na\r\n*2\r\n:1\r\n$-1\r\n+x\r\n",
-            b"%1\r\n+server\r\n$5\r\nredis\r\n",
-        ];
-        for reply in replies {
-            let with_next = [reply, b"+next\r\n"].concat();
-            assert_eq!(
-                first_reply_len(&with_next),
-                Some(reply.len()),
-                "{}",
-                reply.escape_ascii()
-            );
-            for cut in 0..reply.len() {
-                assert_eq!(first_reply_len(&reply[..cut]), None, "{}", reply[..cut].escape_ascii());
-            }
-        }
     }
 }

@@ -10,7 +10,7 @@ use tables::{Keys, PartitionSet, Preference, Route};
 use super::commands::{Command, Handler, KeyspaceCommand};
 use super::forward::PART;
 use super::keyspace::{MAX_KEYS, Query, TOO_MANY_BYTES, TOO_MANY_KEYS, to_halt};
-use super::number;
+use super::parse::reply::{parse_error, split_header};
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 use super::runner::Runner;
@@ -103,9 +103,7 @@ impl Runner {
                     None => cover.failed(node, &set, true),
                     Some(error) if error.starts_with(b"-") => {
                         cover.failed(node, &set, false);
-                        failure = Some(Halt::Error(
-                            String::from_utf8_lossy(error[1..].trim_ascii_end()).into_owned().into(),
-                        ));
+                        failure = parse_error(&error);
                     }
                     Some(reply) => {
                         cover.succeeded(&set);
@@ -163,10 +161,9 @@ fn scan_cursor(kind: KeyspaceCommand, args: &[Bytes]) -> Option<u64> {
 fn sum_of_first_lines(replies: &[Bytes]) -> Result<(i64, Vec<&[u8]>), Halt> {
     let (mut sum, mut rests) = (0, Vec::new());
     for reply in replies {
-        let end = reply.iter().position(|byte| *byte == b'\n').unwrap_or(0);
-        let number = reply.get(1..end).and_then(|line| number::whole(line.trim_ascii_end()));
-        sum += number.ok_or("ERR unexpected reply from another node")?;
-        rests.push(&reply[end + 1..]);
+        let (number, rest) = split_header(reply).ok_or("ERR unexpected reply from another node")?;
+        sum += number;
+        rests.push(rest);
     }
     Ok((sum, rests))
 }

@@ -13,9 +13,7 @@ mod cross_partition;
 mod flush;
 mod forward;
 mod gather;
-mod inline;
 mod keyspace;
-pub mod parse;
 mod priority;
 mod pubsub;
 mod route;
@@ -46,6 +44,9 @@ use weir_network::connection::handover::{HandedOver, ProtocolHandler};
 use weir_network::peers::Cluster;
 
 use crate::TableAuthorizer;
+
+// Public here because this is its released path.
+pub use redis_commands::parse;
 
 /// The topic of database 0. Database N uses `redis-N`.
 const TOPIC: &str = "redis";

@@ -11,8 +11,9 @@ use redis_commands::layout::stored;
 use tables::{Route, Topic};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
-use super::forward::{AT, ELSEWHERE, ForwardOutcome, OFFSET, split_array};
+use super::forward::{AT, ELSEWHERE, ForwardOutcome, OFFSET, is_read_only};
 use super::parse::Commands;
+use super::parse::reply::split_array;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 use super::runner::{BatchInput, Runner};
@@ -426,7 +427,6 @@ impl Runner {
         let outcome = self.send_to_node(node, commands, retry, out).await;
         outcome.replies.iter().for_each(|reply| out.append(reply));
         let done = outcome.replies.len();
-        let is_read_only = |args: &&[Bytes]| Command::of(args).is_ok_and(|command| command.flags.contains(&"readonly"));
         // Read-only commands are retried until the deadline.
         if outcome.is_in_doubt && (retry.is_exhausted() || !commands[done..].iter().all(is_read_only)) {
             // One error per in-doubt command, because the client matches replies by position.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::parse::Malformed;
+use super::Malformed;
 
 /// Splits a line into arguments. Rejects lines that look like HTTP, because the request's body would otherwise run as
 /// commands.

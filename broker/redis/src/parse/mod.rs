@@ -1,5 +1,5 @@
 //! Splits the input into commands: RESP arrays of bulk strings, as client libraries send them, and
-//! [inline](super::inline) commands.
+//! inline commands.
 //!
 //! ```text
 //! *2␍␊ $3␍␊ GET␍␊ $1␍␊ k␍␊
@@ -7,6 +7,10 @@
 //!
 //! Invariant: each byte is scanned once, however the input is fragmented, and the parser's memory is proportional to
 //! the input.
+
+mod inline;
+#[doc(hidden)]
+pub mod reply;
 
 use std::ops::Range;
 
@@ -87,7 +91,8 @@ pub struct Commands {
 }
 
 impl Commands {
-    pub(super) fn single(args: Vec<Bytes>) -> Self {
+    #[doc(hidden)]
+    pub fn single(args: Vec<Bytes>) -> Self {
         Commands {
             ends: vec![args.len()],
             args,
@@ -96,7 +101,8 @@ impl Commands {
     }
 
     /// Collects commands that all have the same number of arguments.
-    pub(super) fn from_arrays<const WORDS: usize>(commands: impl Iterator<Item = [Bytes; WORDS]>) -> Self {
+    #[doc(hidden)]
+    pub fn from_arrays<const WORDS: usize>(commands: impl Iterator<Item = [Bytes; WORDS]>) -> Self {
         let args: Vec<_> = commands.flatten().collect();
         Commands {
             ends: (WORDS..=args.len()).step_by(WORDS).collect(),
@@ -110,7 +116,8 @@ impl Commands {
     }
 
     /// Hides the commands from index `limit` on. `None` shows all again.
-    pub(super) fn set_limit(&mut self, limit: Option<usize>) {
+    #[doc(hidden)]
+    pub fn set_limit(&mut self, limit: Option<usize>) {
         self.limit = limit;
     }
 
@@ -192,7 +199,7 @@ impl Parser {
             };
         };
         let end = std::mem::take(&mut self.inline_scanned) + end;
-        let args = super::inline::split_args(&line[..end])?;
+        let args = inline::split_args(&line[..end])?;
         // Empty lines are ignored: `redis-cli --pipe` ends with one.
         if !args.is_empty() {
             self.ends.push(self.args.len() + args.len());
@@ -255,7 +262,7 @@ fn parse_length(buffer: &[u8], at: usize, prefix: u8, error: Malformed) -> Resul
     let Some(end) = rest.iter().position(|byte| *byte == b'\r') else {
         return if rest.len() > MAX_DIGITS { Err(error) } else { Ok(None) };
     };
-    let number = super::number::whole(&rest[..end]).ok_or_else(|| error.clone())?;
+    let number = crate::number::whole(&rest[..end]).ok_or_else(|| error.clone())?;
     match rest.get(end + 1) {
         None => Ok(None),
         Some(b'\n') => Ok(Some((number, at + 1 + end + 2))),
