@@ -8,6 +8,7 @@
 mod links;
 mod remote_state;
 pub mod serve;
+mod task;
 mod views;
 pub mod wire;
 

@@ -8,12 +8,12 @@ use client::{ClientError, Cluster};
 use futures_util::future::LocalBoxFuture;
 use link::{Home, Links};
 use node::config::Settings;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use weir_config::BrokerConfig;
 use weir_kafka::api::Context;
 use weir_metrics::{Collector, Kind, Metrics, TextWriter};
 use weir_network::internal_client::InternalClient;
+
+use crate::task::BackgroundTask;
 
 /// Timeout for a link's requests to the local cluster.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,34 +33,19 @@ impl Home for Broker {
     }
 }
 
-/// The task that keeps a broker's links running.
-pub(crate) struct LinksTask {
-    stop_tx: oneshot::Sender<()>,
-    task: JoinHandle<()>,
-}
-
-impl LinksTask {
-    pub(crate) fn start(context: &Context, internal_client: Arc<InternalClient>, metrics: &Metrics) -> Self {
-        let config = context.config.clone();
-        let links = Arc::new(Links::new(
-            context.node.clone(),
-            Arc::new(Broker {
-                internal_client,
-                config,
-            }),
-        ));
-        let _ = context.links.set(links.clone());
-        metrics.register(Arc::new(LinkMetrics(links.clone())));
-        let (stop_tx, stop_rx) = oneshot::channel();
-        let task = tokio::spawn(async move { links.run(async { drop(stop_rx.await) }).await });
-        LinksTask { stop_tx, task }
-    }
-
-    /// Stops the task. No link appends after this returns.
-    pub(crate) async fn stop(self) {
-        drop(self.stop_tx);
-        let _ = self.task.await;
-    }
+/// Starts the task that keeps a broker's links running. No link appends after it has stopped.
+pub(crate) fn start(context: &Context, internal_client: Arc<InternalClient>, metrics: &Metrics) -> BackgroundTask {
+    let config = context.config.clone();
+    let links = Arc::new(Links::new(
+        context.node.clone(),
+        Arc::new(Broker {
+            internal_client,
+            config,
+        }),
+    ));
+    let _ = context.links.set(links.clone());
+    metrics.register(Arc::new(LinkMetrics(links.clone())));
+    BackgroundTask::start(|stop_rx| tokio::spawn(async move { links.run(async { drop(stop_rx.await) }).await }))
 }
 
 struct LinkMetrics(Arc<Links>);

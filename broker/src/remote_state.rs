@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use backup::{SealUsers, StateSaver};
 use node::metadata::image::Image;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use weir_config::encryption::users;
 use weir_kafka::api::Context;
 use weir_network::internal_client::InternalClient;
+
+use crate::task::BackgroundTask;
 
 /// The state is collected at twice `remote.log.manager.task.interval.ms`, within these bounds.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,19 +23,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for each request to the cluster.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) struct StateSaverTask {
-    stop_tx: oneshot::Sender<()>,
-    task: JoinHandle<()>,
-}
-
-impl StateSaverTask {
-    /// Returns `None` if tiered storage is disabled.
-    pub(crate) fn start(context: &Arc<Context>, client: Arc<InternalClient>) -> Option<Self> {
-        let interval_ms = context.config.load().remote.as_ref()?.settings.interval_ms;
-        let interval = Duration::from_millis(interval_ms.saturating_mul(2)).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        let (context, (stop_tx, stop_rx)) = (context.clone(), oneshot::channel());
-        // The client's futures cannot move between threads.
-        let task = tokio::task::spawn_blocking(move || {
+/// Returns `None` if tiered storage is disabled. Stopping does not wait for requests to the remote store.
+pub(crate) fn start(context: &Arc<Context>, client: Arc<InternalClient>) -> Option<BackgroundTask> {
+    let interval_ms = context.config.load().remote.as_ref()?.settings.interval_ms;
+    let interval = Duration::from_millis(interval_ms.saturating_mul(2)).clamp(MIN_INTERVAL, MAX_INTERVAL);
+    let context = context.clone();
+    // The client's futures cannot move between threads.
+    Some(BackgroundTask::start(|stop_rx| {
+        tokio::task::spawn_blocking(move || {
             Handle::current().block_on(async {
                 tokio::select! {
                     _ = stop_rx => {}
@@ -43,15 +38,8 @@ impl StateSaverTask {
                     () = backup::answer_probes(&context.node, interval) => {}
                 }
             });
-        });
-        Some(StateSaverTask { stop_tx, task })
-    }
-
-    /// Stops the task without waiting for requests to the remote store.
-    pub(crate) async fn stop(self) {
-        drop(self.stop_tx);
-        let _ = self.task.await;
-    }
+        })
+    }))
 }
 
 async fn run(context: &Context, client: &Arc<InternalClient>, interval: Duration) {

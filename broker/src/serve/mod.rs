@@ -271,8 +271,8 @@ async fn serve(
         admin: admin.address,
     };
     let admin_paths = gateways.open();
-    let links = links::LinksTask::start(&context, gateways.internal_client(), &metrics);
-    let remote_state = remote_state::StateSaverTask::start(&context, gateways.internal_client());
+    let links = links::start(&context, gateways.internal_client(), &metrics);
+    let remote_state = remote_state::start(&context, gateways.internal_client());
     let views = Views::start(&context, &tables, &metrics);
     watchdog::start(&context, &tables, &metrics);
     for listener in listeners {

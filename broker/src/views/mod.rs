@@ -24,13 +24,14 @@ use storage::journal::GroupId;
 use tables::{Layout, Tables, ViewService, is_view};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 use uuid::Uuid;
 use weir_kafka::api::Context;
 use weir_metrics::Metrics;
 use weir_view::{Definition, Mapper, RESUME_SETTING, SETTING};
 
+use crate::task::BackgroundTask;
 use cache::BatchCache;
 use replica::Replica;
 
@@ -64,15 +65,9 @@ struct View {
     readable_until_ms: Vec<AtomicU64>,
 }
 
-/// The task that keeps a broker's views running.
-pub(crate) struct ViewsTask {
-    stop_tx: oneshot::Sender<()>,
-    task: JoinHandle<()>,
-}
-
 impl Views {
-    /// Call this after the schema registry is set up.
-    pub(crate) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) -> ViewsTask {
+    /// Call this after the schema registry is set up. No view appends after the task has stopped.
+    pub(crate) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) -> BackgroundTask {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let views = Arc::new(Views {
             context: context.clone(),
@@ -90,9 +85,7 @@ impl Views {
             let views = views.clone();
             cluster.serve_views(move |request| Box::pin(views.clone().respond(request)));
         }
-        let (stop_tx, stop_rx) = oneshot::channel();
-        let task = tokio::spawn(views.supervise(stop_rx));
-        ViewsTask { stop_tx, task }
+        BackgroundTask::start(|stop_rx| tokio::spawn(views.supervise(stop_rx)))
     }
 
     async fn supervise(self: Arc<Self>, mut stop_rx: oneshot::Receiver<()>) {
@@ -189,13 +182,5 @@ impl View {
     fn resume_setting(&self, image: &Image) -> i64 {
         let text = image.overrides(ResourceType::Topic, &self.name).get(RESUME_SETTING);
         text.and_then(|text| text.trim().parse().ok()).unwrap_or(0)
-    }
-}
-
-impl ViewsTask {
-    /// Stops the task. No view appends after this returns.
-    pub(crate) async fn stop(self) {
-        drop(self.stop_tx);
-        let _ = self.task.await;
     }
 }
