@@ -12,6 +12,7 @@ use node::metadata::topic_name::{
 use tables::Tables;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use weir_config::BrokerConfig;
 use weir_coordinator::coordinator::Coordinators;
 use weir_kafka::api::Context;
@@ -19,6 +20,8 @@ use weir_kafka::settings::controller_settings;
 use weir_kafka::users;
 
 const LOG_TARGET: &str = "broker::serve::chores";
+const TASK_FAILED: &str = "a periodic maintenance task failed";
+const TABLES_FAILED: &str = "cannot delete expired rows or complete pending transactions";
 
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
 /// How often expired rows are deleted.
@@ -49,29 +52,14 @@ impl Maintenance {
             context.coordinators.clone(),
             shutdown.subscribe(),
         ));
-        let retries = tokio::spawn(run_periodically(
-            node.clone(),
-            RETRY_INTERVAL,
-            shutdown.subscribe(),
-            Node::retry_refused,
-        ));
+        let retries = spawn_periodic(&node, RETRY_INTERVAL, &shutdown, TASK_FAILED, Node::retry_refused);
         if config.users.tokens.is_some() {
             let period = Duration::from_millis(config.users.token_check_interval_ms);
-            tokio::spawn(run_periodically(
-                node.clone(),
-                period,
-                shutdown.subscribe(),
-                users::remove_expired_tokens,
-            ));
+            spawn_periodic(&node, period, &shutdown, TASK_FAILED, users::remove_expired_tokens);
         }
-        let table_task = tokio::spawn(housekeep_tables(tables.clone(), shutdown.subscribe()));
+        let table_task = spawn_periodic(tables, EXPIRY_INTERVAL, &shutdown, TABLES_FAILED, Tables::housekeep);
         if let Some(period) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
-            tokio::spawn(run_periodically(
-                node.clone(),
-                period,
-                shutdown.subscribe(),
-                Node::return_leads,
-            ));
+            spawn_periodic(&node, period, &shutdown, TASK_FAILED, Node::return_leads);
         }
         if context.cluster.is_some() {
             let wants_tie_breakers = config.settings().bool("weir.tie.breakers.enable");
@@ -91,12 +79,7 @@ impl Maintenance {
                     node.maintain_tie_breakers(&Vec::from_iter(INTERNAL_TOPICS.into_iter().chain(schemas)));
                 }
             };
-            tokio::spawn(run_periodically(
-                node.clone(),
-                ADD_REPLICAS_INTERVAL,
-                shutdown.subscribe(),
-                grow,
-            ));
+            spawn_periodic(&node, ADD_REPLICAS_INTERVAL, &shutdown, TASK_FAILED, grow);
         }
         let scrub = tokio::spawn(scrub(node.clone(), config.clone(), shutdown.subscribe()));
         Maintenance {
@@ -153,36 +136,22 @@ async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut shutdow
 }
 
 /// Runs `task` periodically, separately from housekeeping, which must not block on a failing disk.
-async fn run_periodically(
-    node: Arc<Node>,
+fn spawn_periodic<T: Send + Sync + 'static>(
+    target: &Arc<T>,
     period: Duration,
-    mut shutdown: watch::Receiver<bool>,
-    task: impl Fn(&Node) + Clone + Send + 'static,
-) {
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(period) => {}
-            _ = shutdown.wait_for(|shutdown| *shutdown) => return,
+    shutdown: &watch::Sender<bool>,
+    panic_message: &'static str,
+    task: impl Fn(&T) + Clone + Send + 'static,
+) -> JoinHandle<()> {
+    let (target, mut shutdown) = (target.clone(), shutdown.subscribe());
+    tokio::spawn(async move {
+        while timeout(period, shutdown.wait_for(|shutdown| *shutdown)).await.is_err() {
+            let (target, task) = (target.clone(), task.clone());
+            if let Err(error) = tokio::task::spawn_blocking(move || task(&target)).await {
+                tracing::error!(target: LOG_TARGET, %error, "{panic_message}");
+            }
         }
-        let (node, task) = (node.clone(), task.clone());
-        if let Err(error) = tokio::task::spawn_blocking(move || task(&node)).await {
-            tracing::error!(target: LOG_TARGET, %error, "a periodic maintenance task failed");
-        }
-    }
-}
-
-/// Periodically deletes expired rows and completes pending table transactions.
-async fn housekeep_tables(tables: Arc<Tables>, mut shutdown: watch::Receiver<bool>) {
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
-            _ = shutdown.wait_for(|shutdown| *shutdown) => return,
-        }
-        let tables = tables.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || tables.housekeep()).await {
-            tracing::error!(target: LOG_TARGET, %error, "cannot delete expired rows or complete pending transactions");
-        }
-    }
+    })
 }
 
 /// Verifies the logs in the background, at the configured rate.
