@@ -3,7 +3,6 @@
 //! The server's quotas follow every config change. Host names are resolved when the value is set, as in Kafka.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -32,13 +31,7 @@ pub struct UnknownHost {
 pub(super) async fn from_config(network: &NetworkConfig) -> Result<ConnectionQuotas, UnknownHost> {
     let mut quotas = without_overrides(network);
     for (host, limit) in &network.max_connections_per_ip_overrides {
-        let addresses = resolve(host).await.map_err(|source| UnknownHost {
-            host: host.clone(),
-            source,
-        })?;
-        quotas
-            .per_ip_overrides
-            .extend(addresses.into_iter().map(|address| (address, *limit)));
+        add_override(&mut quotas, host, *limit).await?;
     }
     Ok(quotas)
 }
@@ -52,12 +45,16 @@ fn without_overrides(network: &NetworkConfig) -> ConnectionQuotas {
     }
 }
 
-async fn resolve(host: &str) -> std::io::Result<Vec<IpAddr>> {
-    if let Ok(address) = host.parse::<IpAddr>() {
-        return Ok(vec![address.to_canonical()]);
+/// Sets the limit for each address of `host`, which is a name or an IP address.
+async fn add_override(quotas: &mut ConnectionQuotas, host: &str, limit: usize) -> Result<(), UnknownHost> {
+    let addresses = lookup_host((host, 0)).await.map_err(|source| UnknownHost {
+        host: host.to_owned(),
+        source,
+    })?;
+    for address in addresses {
+        quotas.per_ip_overrides.insert(address.ip().to_canonical(), limit);
     }
-    let found = lookup_host((host, 0)).await?;
-    Ok(found.map(|address| address.ip().to_canonical()).collect())
+    Ok(())
 }
 
 /// Signals config changes. It must come after [`weir_kafka::settings::LiveConfig`] in the list of observers.
@@ -89,17 +86,8 @@ pub(super) async fn apply_changes<S: Service>(
         }
         let mut quotas = without_overrides(&network);
         for (host, limit) in &network.max_connections_per_ip_overrides {
-            match resolve(host).await {
-                Ok(found) => quotas
-                    .per_ip_overrides
-                    .extend(found.into_iter().map(|address| (address, *limit))),
-                Err(source) => {
-                    let error = UnknownHost {
-                        host: host.clone(),
-                        source,
-                    };
-                    tracing::warn!(target: LOG_TARGET, "{error}");
-                }
+            if let Err(error) = add_override(&mut quotas, host, *limit).await {
+                tracing::warn!(target: LOG_TARGET, "{error}");
             }
         }
         server.set_quotas(quotas);
