@@ -7,7 +7,7 @@
 //! with SIGTERM. If SIGHUP was ignored at startup (`nohup`), it stays ignored. With `--stop-with-stdin`, EOF on stdin
 //! is treated like SIGHUP, as it also often comes with SIGTERM.
 
-use std::io::Read as _;
+use std::io::{ErrorKind, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,8 @@ use weir_cli::sighup;
 
 /// A repeat within this time is a duplicate, from a parent that forwards a signal sent to the process group.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
+/// Used only if the parent made stdin non-blocking.
+const STDIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const TERMINATED: &str = "SIGTERM";
 const INTERRUPTED: &str = "SIGINT";
@@ -115,10 +117,36 @@ fn watch_stdin_eof() -> std::io::Result<Arc<Notify>> {
     let ended = Arc::new(Notify::new());
     let notifier = ended.clone();
     let wait = move || {
-        let mut input = std::io::stdin().lock();
-        while !matches!(input.read(&mut [0; 512]), Ok(0)) {}
+        drain(std::io::stdin().lock());
         notifier.notify_one();
     };
     std::thread::Builder::new().name("weir-stdin".to_owned()).spawn(wait)?;
     Ok(ended)
+}
+
+/// Discards input until EOF, or until an error after which EOF would never be seen.
+fn drain(mut input: impl Read) {
+    while std::io::copy(&mut input, &mut std::io::sink()).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+        std::thread::sleep(STDIN_POLL_INTERVAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Failing<I>(I);
+
+    impl<I: Iterator<Item = ErrorKind>> Read for Failing<I> {
+        fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+            Err(self.0.next().expect("no read follows a permanent error").into())
+        }
+    }
+
+    #[test]
+    fn only_permanent_read_errors_end_the_input() {
+        let mut errors = [ErrorKind::Interrupted, ErrorKind::WouldBlock, ErrorKind::IsADirectory].into_iter();
+        drain(Failing(&mut errors));
+        assert_eq!(errors.next(), None);
+    }
 }
