@@ -18,7 +18,7 @@ pub const SMALL: usize = 2 << 20;
 /// Charges are rounded down to this, so that ordinary commands write no shared cache line.
 const GRANULARITY: usize = 64 << 10;
 
-static USED: AtomicUsize = AtomicUsize::new(0);
+pub(crate) static USED: AtomicUsize = AtomicUsize::new(0);
 
 /// Bytes that are charged until this is dropped.
 #[derive(Debug, Default)]

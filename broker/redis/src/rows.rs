@@ -203,6 +203,8 @@ pub(crate) mod tests {
         pub(crate) rows: BTreeMap<Bytes, (Bytes, Option<i64>)>,
         pub(crate) now_ms: i64,
         pub(crate) scripts: Scripts,
+        /// The memory charged in this process at the last write.
+        pub(crate) charged_bytes: usize,
     }
 
     impl Rows for InMemory {
@@ -217,6 +219,7 @@ pub(crate) mod tests {
         }
 
         fn put(&mut self, key: &Bytes, value: Option<Bytes>, expires_ms: Option<i64>) -> Done {
+            self.charged_bytes = crate::memory::USED.load(std::sync::atomic::Ordering::Relaxed);
             match value {
                 Some(value) => drop(self.rows.insert(key.clone(), (value, expires_ms))),
                 None => drop(self.rows.remove(key)),

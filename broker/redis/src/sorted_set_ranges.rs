@@ -106,7 +106,8 @@ pub(crate) fn zrangestore(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies
     let (mut members, mut budget) = (Vec::new(), Budget::default());
     found.set.for_each_entry(rows, found.ranks, |_, entry| {
         members.push((score::of_entry(&entry), entry.slice_ref(name_of(&entry))));
-        budget.spend(&entry).map(|()| true)
+        budget.spend(&entry)?;
+        budget.retain(entry.len()).map(|()| true)
     })?;
     sorted_sets::store(rows, &args[1], &members, out)
 }

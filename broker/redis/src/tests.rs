@@ -65,6 +65,20 @@ fn dense_hyperloglog_count_matches_redis() {
 }
 
 #[test]
+fn zrangestore_charges_the_members_it_holds() {
+    let mut rows = InMemory::default();
+    let members = Vec::from_iter((0..1_000).map(|number| format!("1 {number:0100}"))).join(" ");
+    check(
+        &mut rows,
+        &[
+            (&format!("ZADD z {members}"), ":1000"),
+            ("ZRANGESTORE out z 0 -1", ":1000"),
+        ],
+    );
+    assert!(rows.charged_bytes >= 100_000, "{}", rows.charged_bytes);
+}
+
+#[test]
 fn set_honors_its_options() {
     let mut rows = InMemory::default();
     check(
