@@ -235,7 +235,7 @@ pub(super) fn send(cluster: &Cluster, stream: &mut PeerSocket, group: GroupId) -
     let Ok(_permit) = permits.try_acquire() else {
         return call::write(
             stream,
-            &PeerResponse::Later("the leader sent different files".to_owned()),
+            &PeerResponse::Later("the leader is sending other files".to_owned()),
             &[],
         );
     };
