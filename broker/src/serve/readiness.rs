@@ -9,7 +9,7 @@ use weir_coordinator::coordinator::{Coordinators, Service};
 use weir_coordinator::machine::Machine;
 use weir_gateways::admin_http::{Readiness, ReadinessReport, TroubledPartition};
 
-use weir_coordinator::{group, transaction};
+use weir_coordinator::{group, share, transaction};
 
 /// How long after startup a leaderless partition still makes a cluster node unready.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
@@ -93,6 +93,10 @@ impl Readiness for NodeReadiness {
         }
         add_coordinators::<group::Shard>(&mut report, self.coordinators.groups.not_serving());
         add_coordinators::<transaction::Shard>(&mut report, self.coordinators.transactions.not_serving());
+        // Share group state that is still loading does not delay readiness.
+        let mut shares = self.coordinators.shares.not_serving();
+        shares.retain(|(_, service)| *service != Service::Loading);
+        add_coordinators::<share::state::Shard>(&mut report, shares);
         report
     }
 }

@@ -8,7 +8,10 @@ use weir_kafka::api::test_node::{TestNode, text};
 
 use super::{NodeReadiness, add_coordinators};
 
-const PROPERTIES: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1")];
+const PROPERTIES: &[(&str, &str)] = &[
+    ("offsets.topic.num.partitions", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+];
 
 fn report(node: &TestNode) -> ReadinessReport {
     NodeReadiness::new(node.context.node.clone(), node.context.coordinators.clone()).report()
@@ -19,16 +22,28 @@ async fn find_coordinator(node: &TestNode) -> i16 {
     node.call(6, &request).await.coordinators[0].error_code
 }
 
-/// Appends a batch directly to `__consumer_offsets`, which clients cannot do.
-async fn append(node: &TestNode) {
+/// Appends a batch directly to an internal topic, which clients cannot do.
+async fn append(node: &TestNode, topic: &str) {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(0, Some(b"\0\x01\0\x01g\0\x01t\0\0\0\0"), None, &[]);
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).unwrap();
-    let partition = node.context.node.topics().partition("__consumer_offsets", 0).unwrap();
+    let partition = node.context.node.topics().partition(topic, 0).unwrap();
     let batch = ProducedBatch::new(header, bytes);
     node.context.node.append(&partition, &batch).unwrap();
     partition.committed(partition.end()).await.unwrap();
+}
+
+async fn restart_with_corrupt_batch(node: TestNode, topic: &str) -> TestNode {
+    append(&node, topic).await;
+    let partition = node.context.node.topics().partition(topic, 0).unwrap();
+    let path = partition.reader().files().dir.join("00000000000000000000.log");
+    let last = partition.reader().size() - 3;
+    let disk = node.disk.clone();
+    drop(node);
+    disk.flip_bit(&path, last, 0).unwrap();
+    disk.drop_cache();
+    TestNode::restart(disk, PROPERTIES)
 }
 
 #[tokio::test]
@@ -36,15 +51,7 @@ async fn reports_offsets_partition_that_fails_to_load() {
     let node = TestNode::start(PROPERTIES);
     assert_eq!(find_coordinator(&node).await, 0);
     assert_eq!(report(&node), ReadinessReport::default());
-    append(&node).await;
-    let partition = node.context.node.topics().partition("__consumer_offsets", 0).unwrap();
-    let path = partition.reader().files().dir.join("00000000000000000000.log");
-    let last = partition.reader().size() - 3;
-    let disk = node.disk.clone();
-    drop(node);
-    disk.flip_bit(&path, last, 0).unwrap();
-    disk.drop_cache();
-    let node = TestNode::restart(disk, PROPERTIES);
+    let node = restart_with_corrupt_batch(node, "__consumer_offsets").await;
     let report = report(&node);
     assert_eq!(report.waiting_for, None);
     let [quarantined] = &report.troubled[..] else {
@@ -54,6 +61,18 @@ async fn reports_offsets_partition_that_fails_to_load() {
     assert_eq!(named, ("__consumer_offsets", 0));
     assert!(quarantined.reason.contains("groups cannot be loaded"), "{report}");
     assert_ne!(find_coordinator(&node).await, 0);
+}
+
+#[tokio::test]
+async fn reports_share_state_partition_that_fails_to_load() {
+    let node = TestNode::start(PROPERTIES);
+    let request = FindCoordinatorRequest::default()
+        .with_key_type(2)
+        .with_coordinator_keys(vec![text("g:AAAAAAAAAAAAAAAAAAAABw:0")]);
+    assert_eq!(node.call(6, &request).await.coordinators[0].error_code, 0);
+    let node = restart_with_corrupt_batch(node, "__share_group_state").await;
+    let report = report(&node).to_string();
+    assert!(report.contains("share group states cannot be loaded"), "{report}");
 }
 
 #[test]
