@@ -42,6 +42,7 @@ mod offset_memory;
 mod offsets;
 mod persistence;
 pub(crate) mod records;
+mod ref_counts;
 mod runtime;
 mod shard;
 mod share;

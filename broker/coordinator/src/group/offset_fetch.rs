@@ -21,7 +21,6 @@ use super::group_entry::Kind;
 use super::offsets::{CommittedOffset, Partitions};
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
-use super::{consumer, streams};
 
 /// Approximate encoded size of a partition, or of a topic excluding its name, in a response.
 const PARTITION_BYTES: usize = 24;
@@ -34,8 +33,8 @@ impl Shard {
         self.runtime.now = now;
         let group = self.groups.get(&*request.group_id.0);
         let checked = match group.map(|group| &group.kind) {
-            Some(Kind::Consumer(consumer)) => consumer::offsets::check_fetch(consumer, request),
-            Some(Kind::Streams(streams)) => streams::offsets::check_fetch(streams, request),
+            Some(Kind::Consumer(consumer)) => consumer.check_fetch(request),
+            Some(Kind::Streams(streams)) => streams.check_fetch(request),
             _ => Ok(()),
         };
         if let Err(error) = checked {

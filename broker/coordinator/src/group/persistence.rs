@@ -34,9 +34,9 @@ impl Group {
     pub(crate) fn write(&mut self, mut records: Vec<(Part, Option<Bytes>)>, runtime: &mut Runtime) {
         let changes = match &mut self.kind {
             Kind::Classic(_) => Vec::new(),
-            Kind::Share(share) => share.take_changes(),
-            Kind::Consumer(consumer) => consumer.take_changes(),
-            Kind::Streams(streams) => streams.take_changes(),
+            Kind::Share(share) => share.take_changes(ShareGroup::record_value),
+            Kind::Consumer(consumer) => consumer.take_changes(ConsumerGroup::record_value),
+            Kind::Streams(streams) => streams.take_changes(StreamsGroup::record_value),
         };
         // Kafka's replay expects tombstones in `Part` order, and values in reverse order.
         let (tombstones, values): (Vec<_>, Vec<_>) = changes.into_iter().partition(|(_, value)| value.is_none());
@@ -85,8 +85,8 @@ impl Group {
         match &mut std::mem::replace(&mut self.kind, kind) {
             Kind::Classic(classic) => rebalance::shut_down(classic, runtime, error),
             Kind::Share(share) => share.shut_down(runtime),
-            Kind::Consumer(consumer) => consumer.shut_down(runtime),
-            Kind::Streams(streams) => streams.shut_down(runtime),
+            Kind::Consumer(consumer) => consumer.cancel_deadlines(runtime),
+            Kind::Streams(streams) => streams.cancel_deadlines(runtime),
         }
         self.update_charge();
     }
@@ -114,7 +114,7 @@ impl Group {
         };
         match (&mut kind, &mut self.kind) {
             (Kind::Share(share), Kind::Share(before)) => share.carry_over_from(before),
-            (Kind::Consumer(consumer), Kind::Consumer(before)) => consumer.carry_over_from(before),
+            (Kind::Consumer(consumer), Kind::Consumer(before)) => consumer.carry_over_deadlines(before),
             (Kind::Streams(streams), Kind::Streams(before)) => streams.carry_over_from(before),
             _ => {}
         }

@@ -82,16 +82,12 @@ impl Shard {
         let Some(group) = self.groups.get_mut(&group_id) else {
             return;
         };
-        if let Kind::Share(_) = group.kind {
-            return match &timer {
-                Timer::Member { member, .. } => share::on_member_timer(group, member, &mut self.runtime),
-                Timer::ShareStates { .. } => share::state_requests::on_backoff_elapsed(group, &mut self.runtime),
-                _ => {}
-            };
-        }
-        if let Timer::Member { member, .. } = timer {
-            streams::on_member_timer(group, &member, &mut self.runtime);
-            return consumer::on_member_timer(group, member, &mut self.runtime);
+        match timer {
+            Timer::Member { member, .. } => return on_member_timer(group, member, &mut self.runtime),
+            Timer::ShareStates { .. } if matches!(group.kind, Kind::Share(_)) => {
+                return share::state_requests::on_backoff_elapsed(group, &mut self.runtime);
+            }
+            _ => {}
         }
         let Kind::Classic(classic) = &mut group.kind else {
             return;
@@ -173,6 +169,25 @@ impl Shard {
         {
             self.groups.remove(group_id);
         }
+    }
+}
+
+/// Removes a member of a consumer, share or streams group if it has missed a deadline.
+fn on_member_timer(group: &mut Group, member_id: Arc<str>, runtime: &mut Runtime) {
+    if let Kind::Consumer(consumer) = &mut group.kind
+        && consumer.check_expired(&member_id, runtime)
+    {
+        consumer::remove_members(group, &[member_id], runtime);
+    } else if let Kind::Share(share) = &mut group.kind
+        && share.check_expired(&member_id, runtime)
+    {
+        share::remove_member(share, &member_id, runtime);
+        group.write(Vec::new(), runtime);
+    } else if let Kind::Streams(streams) = &mut group.kind
+        && streams.check_expired(&member_id, runtime)
+    {
+        streams::remove_member(streams, &member_id, runtime);
+        group.write(Vec::new(), runtime);
     }
 }
 

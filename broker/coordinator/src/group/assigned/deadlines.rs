@@ -3,7 +3,6 @@
 //! Invariant: a member has one timer, which fires at or before its earliest deadline. Extending a deadline does not
 //! reschedule the timer, so a heartbeat does not touch the timer queue.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::group::runtime::Runtime;
@@ -100,18 +99,5 @@ impl Deadlines {
             member: Arc::clone(&self.member),
         };
         self.timer = Some((due_ms, runtime.timers.schedule(due_ms, timer)));
-    }
-}
-
-/// Moves the deadlines from the `previous` members to the same members of a rebuilt group.
-pub(crate) fn carry_over<M>(
-    members: &mut BTreeMap<Arc<str>, M>,
-    previous: &mut BTreeMap<Arc<str>, M>,
-    deadlines: fn(&mut M) -> &mut Deadlines,
-) {
-    for (id, member) in members {
-        if let Some(previous) = previous.get_mut(id) {
-            std::mem::swap(deadlines(member), deadlines(previous));
-        }
     }
 }

@@ -4,12 +4,14 @@
 //! something changes ─▶ group epoch ─assignor─▶ targets, of that epoch ─heartbeats─▶ members, each with an epoch of its own
 //! ```
 //!
-//! `epochs` defines these epochs, `timing` the configurable intervals and `deadlines` the member timeouts. `heartbeat`
-//! has the steps common to all heartbeats, and `offsets` validates commits and fetches. The assignment itself is left
-//! to each protocol.
+//! `group` has a group's members and tracks its changed records, and `exclusive` adds revocation. `epochs` defines the
+//! epochs, `timing` the configurable intervals and `deadlines` the member timeouts. `heartbeat` has the steps common to
+//! all heartbeats, and `offsets` validates commits and fetches. The assignment itself is left to each protocol.
 
 pub(super) mod deadlines;
 pub(super) mod epochs;
+pub(super) mod exclusive;
+pub(super) mod group;
 pub(super) mod heartbeat;
 pub(super) mod offsets;
 pub(super) mod timing;

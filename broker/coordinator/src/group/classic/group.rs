@@ -21,6 +21,7 @@ use crate::group::appends::AppendId;
 use crate::group::consumer_protocol::{CONSUMER, add_subscribed_topics};
 use crate::group::member_memory::{Charge, MemberMemory};
 use crate::group::records::{GroupMetadata, MemberMetadata};
+use crate::group::ref_counts::{decrement, increment};
 use crate::group::runtime::Token;
 use crate::group::timers::TimerKey;
 
@@ -406,18 +407,13 @@ impl ClassicGroup {
 
     fn add_protocol_support(&mut self, protocols: &[Protocol]) {
         for protocol in protocols {
-            *self.protocol_support.entry(Arc::clone(&protocol.name)).or_default() += 1;
+            increment(&mut self.protocol_support, &protocol.name);
         }
     }
 
     fn remove_protocol_support(&mut self, protocols: &[Protocol]) {
         for protocol in protocols {
-            if let Some(count) = self.protocol_support.get_mut(&protocol.name) {
-                *count -= 1;
-                if *count == 0 {
-                    self.protocol_support.remove(&protocol.name);
-                }
-            }
+            decrement(&mut self.protocol_support, &protocol.name);
         }
     }
 

@@ -214,9 +214,9 @@ impl<'a> CheckedHeartbeat<'a> {
         let member = group.member_mut(member_id).expect("it was there, or has entered");
         let is_joining = request.member_epoch == JOINING_EPOCH;
         if is_joining {
-            member.new_until_ms = now_ms.saturating_add(millis(interval_ms));
+            member.transient.new_until_ms = now_ms.saturating_add(millis(interval_ms));
         }
-        let expects_target = member.current.epoch != epoch || now_ms < member.new_until_ms;
+        let expects_target = member.current.epoch != epoch || now_ms < member.transient.new_until_ms;
         if member.current.state.expects_assignment(expects_target) {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use super::group::ConsumerData;
 use super::subscriptions::{Subscription, names_bytes};
-use crate::group::assigned::deadlines::Deadlines;
-use crate::group::assigned::epochs::{JOINING_EPOCH, MemberState};
+use crate::group::assigned::exclusive::Ownership;
+use crate::group::assigned::group::GroupMember;
 use crate::group::classic::member::Protocol;
-use crate::group::member_memory::Charge;
 use crate::group::topics::TopicPartition;
 
 /// Approximate memory per member, excluding names and partitions: the struct, its timer and its record entries.
@@ -14,17 +14,13 @@ const MEMBER_BYTES: usize = size_of::<Member>() + 500;
 /// Approximate memory per partition: in the target and current assignments, their records, and the group's owner map.
 pub(super) const PARTITION_BYTES: usize = 100;
 
-#[derive(Debug)]
-pub(crate) struct Member {
-    pub(crate) id: Arc<str>,
-    pub(crate) profile: Profile,
-    /// The target assignment, sorted.
-    pub(crate) target: Vec<TopicPartition>,
-    pub(crate) current: CurrentAssignment,
-    pub(crate) deadlines: Deadlines,
+pub(crate) type Member = GroupMember<ConsumerData>;
+
+/// Member state that is not persisted.
+#[derive(Debug, Default)]
+pub(crate) struct Transient {
     /// Monotonic time until which the member counts as new, because more members are likely to join with it.
     pub(crate) new_until_ms: u64,
-    pub(super) charge: Charge,
 }
 
 /// The metadata and subscription that a member reports.
@@ -49,42 +45,11 @@ pub(crate) struct ClassicProfile {
     pub(crate) protocols: Vec<Protocol>,
 }
 
-/// A member's epoch, partitions and reconciliation state.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CurrentAssignment {
-    pub(crate) epoch: i32,
-    /// Still accepted from a member that missed a response.
-    pub(crate) previous_epoch: i32,
-    pub(crate) state: MemberState,
-    pub(crate) assigned: OwnedPartitions,
-    /// Partitions pending revocation, until the member acknowledges.
-    pub(crate) revoking: OwnedPartitions,
-}
+pub(crate) type CurrentAssignment = Ownership<OwnedPartitions>;
 
 /// Sorted partitions, each with the member epoch in which it was assigned.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct OwnedPartitions(Vec<(TopicPartition, i32)>);
-
-impl Member {
-    /// Whether the member has reached the target assignment of this epoch.
-    pub(crate) fn is_reconciled(&self, target_epoch: i32) -> bool {
-        self.current.state == MemberState::Stable && self.current.epoch == target_epoch
-    }
-
-    pub(crate) fn is_classic(&self) -> bool {
-        self.profile.classic.is_some()
-    }
-
-    /// Recomputes the member's memory usage. Call after changing the member.
-    pub(super) fn update_charge(&mut self, group_id: &str) {
-        let owned = self.current.assigned.0.len() + self.current.revoking.0.len();
-        // Charge for the whole target up front, so that reconciliation never hits the memory limit.
-        let partitions = self.target.len().max(owned) * PARTITION_BYTES;
-        // The key of each of the member's three records contains the group id, in appends and checkpoints.
-        let keys = 3 * group_id.len();
-        self.charge.set(self.profile.bytes(&self.id) + partitions + keys);
-    }
-}
 
 impl Profile {
     /// Approximate memory of a member with this profile, excluding partitions. Names count twice, because the records
@@ -100,15 +65,8 @@ impl Profile {
 }
 
 impl Default for CurrentAssignment {
-    /// The state of a joining member.
     fn default() -> Self {
-        Self {
-            epoch: JOINING_EPOCH,
-            previous_epoch: -1,
-            state: MemberState::Stable,
-            assigned: OwnedPartitions::default(),
-            revoking: OwnedPartitions::default(),
-        }
+        Self::joining(-1)
     }
 }
 

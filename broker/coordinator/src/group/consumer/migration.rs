@@ -67,7 +67,7 @@ pub(super) fn upgraded(
     }
     // A deliberately wrong hash forces an immediate epoch bump.
     let is_rebalancing = classic.state() != classic::State::Stable;
-    let hash = metadata_hash(group.subscriptions.topics(), image);
+    let hash = metadata_hash(group.data.subscriptions.topics(), image);
     group.set_epoch(classic.generation, hash ^ i64::from(is_rebalancing));
     group.set_target_epoch(TargetEpoch {
         number: classic.generation,

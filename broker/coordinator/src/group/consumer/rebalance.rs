@@ -6,15 +6,14 @@ use node::metadata::image::Image;
 use storage::planted::{Bug, is_planted};
 
 use super::group::ConsumerGroup;
-use super::member::{CurrentAssignment, Member, PARTITION_BYTES, Profile};
+use super::member::{Member, PARTITION_BYTES, Profile};
 use super::reconcile::{self, Owned};
 use super::{assignors, migration};
 use crate::group::assigned::Family;
-use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{JOINING_EPOCH, MemberState, TargetEpoch};
+use crate::group::assigned::epochs::TargetEpoch;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::{Runtime, millis};
+use crate::group::runtime::Runtime;
 use crate::group::topics::metadata_hash;
 
 const LOG_TARGET: &str = "broker::group::consumer::advance";
@@ -87,7 +86,7 @@ fn apply_profile(
     let before = before.map(|before| Arc::clone(&before.profile.subscription));
     let (before, after) = (before.unwrap_or_default(), &profile.subscription);
     let (topics_changed, regex_changed) = (before.topics != after.topics, before.regex != after.regex);
-    let is_resolved = after.regex.is_empty() || group.subscriptions.resolved(&after.regex).is_some();
+    let is_resolved = after.regex.is_empty() || group.data.subscriptions.resolved(&after.regex).is_some();
     let mut change = ProfileChange {
         has_resubscribed: topics_changed || regex_changed,
         needs_bump: topics_changed || (regex_changed && is_resolved),
@@ -100,35 +99,25 @@ fn apply_profile(
     change.needs_bump |= *replaced != **member_id && group.member(member_id).is_some();
     // Add the new member before removing the old one, so that its resolved regex is not dropped in between.
     group.set_profile(member_id, profile);
-    let (target, current) = match group.member(replaced) {
-        Some(before) => (before.target.clone(), before.current.clone()),
-        None => return change,
-    };
+    group.inherit_assignments(member_id, replaced);
     if *replaced != **member_id {
         group.remove(replaced, runtime);
     }
-    group.set_target(member_id, target);
-    let current = CurrentAssignment {
-        epoch: JOINING_EPOCH,
-        previous_epoch: JOINING_EPOCH,
-        ..current
-    };
-    group.set_current(member_id, current);
     change
 }
 
 /// Bumps the group epoch if `needs_bump` is set or the subscribed topics' metadata has changed.
 pub(super) fn maybe_bump_epoch(group: &mut ConsumerGroup, needs_bump: bool, image: &Image, runtime: &mut Runtime) {
-    let cached = group.cached_hash.filter(|(offset, _)| *offset == image.offset());
+    let cached = group.data.cached_hash.filter(|(offset, _)| *offset == image.offset());
     if cached.is_some() && !needs_bump {
         return;
     }
-    let topics_changed = std::mem::take(&mut group.subscriptions.topics_changed);
+    let topics_changed = std::mem::take(&mut group.data.subscriptions.topics_changed);
     let hash = match cached {
         Some((_, hash)) if !topics_changed => hash,
-        _ => metadata_hash(group.subscriptions.topics(), image),
+        _ => metadata_hash(group.data.subscriptions.topics(), image),
     };
-    group.cached_hash = Some((image.offset(), hash));
+    group.data.cached_hash = Some((image.offset(), hash));
     if needs_bump || hash != group.metadata_hash() {
         group.bump_epoch(hash);
         runtime.counters.consumer_epochs += 1;
@@ -146,17 +135,14 @@ pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: 
     if group.targets().is_younger_than(interval_ms, runtime.now.wall_ms) {
         return;
     }
-    let topics = group.subscriptions.topics().filter_map(|name| image.topic(name));
+    let topics = group.data.subscriptions.topics().filter_map(|name| image.topic(name));
     let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
     let added = partitions.saturating_sub(group.members().map(|member| member.target.len()).sum());
     if added > 0 && !runtime.config.member_memory.fits(added * PARTITION_BYTES) {
         return;
     }
     let assignor = assignors::preferred(group, config);
-    for (member_id, target) in assignors::changed_targets(group, assignor, image) {
-        group.set_target(&member_id, target);
-    }
-    group.set_target_epoch(TargetEpoch::new(group.epoch(), runtime.now.wall_ms));
+    group.set_targets(assignors::changed_targets(group, assignor, image), runtime.now.wall_ms);
     tracing::debug!(
         target: LOG_TARGET,
         group = &*group.id,
@@ -176,23 +162,13 @@ pub(super) fn reconcile_member(
     image: &Image,
     runtime: &mut Runtime,
 ) -> bool {
-    let Some(member) = group.member(member_id) else {
-        return false;
-    };
-    let Some(next) = reconcile::next_assignment(group, member, owned, change.has_resubscribed, image) else {
-        return false;
-    };
-    let assignment_changed = next.assigned != member.current.assigned;
-    group.set_current(member_id, next);
-    if let Some(member) = group.member_mut(member_id) {
-        member.deadlines.clear(DeadlineKind::Revoke);
-        update_revoke_deadline(member, runtime);
-    }
-    assignment_changed
+    group.reconcile(member_id, runtime, |group, member| {
+        reconcile::next_assignment(group, member, owned, change.has_resubscribed, image)
+    })
 }
 
 /// Removes members and bumps the group epoch, or downgrades the group if only classic members remain.
-pub(super) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime: &mut Runtime) {
+pub(crate) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime: &mut Runtime) {
     let Kind::Consumer(consumer) = &mut group.kind else {
         return;
     };
@@ -211,17 +187,6 @@ pub(super) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime
     }
 }
 
-/// Removes the member if it has missed a deadline.
-pub(crate) fn on_member_timer(group: &mut Group, member_id: Arc<str>, runtime: &mut Runtime) {
-    let Kind::Consumer(consumer) = &mut group.kind else {
-        return;
-    };
-    let member = consumer.member_mut(&member_id);
-    if member.is_some_and(|member| member.deadlines.check_expired(runtime)) {
-        remove_members(group, &[member_id], runtime);
-    }
-}
-
 /// Starts the members' missing deadlines after the group was rebuilt from its records.
 pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.consumer.timing;
@@ -232,20 +197,6 @@ pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     {
         let classic = member.profile.classic.as_ref();
         let timeout_ms = classic.map_or(group_timeout_ms, |classic| classic.session_timeout_ms);
-        member
-            .deadlines
-            .set_once(DeadlineKind::Heartbeat, millis(timeout_ms), runtime);
-        update_revoke_deadline(member, runtime);
-    }
-}
-
-/// Starts or clears the revocation deadline. A classic member revokes by rejoining, which has its own deadline.
-fn update_revoke_deadline(member: &mut Member, runtime: &mut Runtime) {
-    let current = &member.current;
-    if current.state == MemberState::Revoking && !current.revoking.is_empty() && !member.is_classic() {
-        let timeout_ms = millis(member.profile.rebalance_timeout_ms);
-        member.deadlines.set_once(DeadlineKind::Revoke, timeout_ms, runtime);
-    } else {
-        member.deadlines.clear(DeadlineKind::Revoke);
+        member.resume(timeout_ms, runtime);
     }
 }

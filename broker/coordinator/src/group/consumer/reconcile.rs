@@ -135,7 +135,7 @@ fn subscribed_topic_ids(group: &ConsumerGroup, member: &Member, image: &Image) -
     topics.dedup();
     topics.sort_unstable();
     topics.dedup();
-    let lists = group.subscriptions.topics_of(&member.profile.subscription);
+    let lists = group.data.subscriptions.topics_of(&member.profile.subscription);
     let is_listed = |name: &Arc<str>| lists.iter().any(|list| list.binary_search(name).is_ok());
     topics.retain(|&id| image.topic_by_id(id).is_some_and(|topic| is_listed(&topic.name)));
     topics

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::ref_counts::{decrement, increment};
 
 /// Approximate memory overhead per topic name, including its list entries.
 pub(super) const NAME_BYTES: usize = 48;
@@ -144,20 +145,4 @@ impl Subscriptions {
 /// Approximate memory of a topic list, including its copy in the record.
 pub(super) fn names_bytes(names: &[Arc<str>]) -> usize {
     names.iter().map(|name| NAME_BYTES + 2 * name.len()).sum()
-}
-
-/// Increments a reference count. Returns true if the key is new.
-pub(super) fn increment<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
-    let count = counts.entry(key.clone()).or_default();
-    *count += 1;
-    *count == 1
-}
-
-/// Decrements a reference count. Returns true if the key was removed.
-pub(super) fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
-    let Some(count) = counts.get_mut(key) else {
-        return false;
-    };
-    *count -= 1;
-    *count == 0 && counts.remove(key).is_some()
 }

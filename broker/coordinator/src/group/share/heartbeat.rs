@@ -14,7 +14,7 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::group::ShareGroup;
-use super::member::{Member, NAME_BYTES, Profile};
+use super::member::{NAME_BYTES, Profile};
 use super::{SHARE, rebalance, state_requests};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
@@ -61,7 +61,7 @@ impl<'a> CheckedShareHeartbeat<'a> {
             return Err(GroupError::group_full(Family::Share, config.share.max_size));
         }
         if request.member_epoch != JOINING_EPOCH {
-            let current = &find_member(group, &request.member_id)?.current;
+            let current = &group.require_member(&request.member_id)?.current;
             let epochs = (current.epoch, current.previous_epoch);
             // Partitions are shared, so there is no ownership to check.
             check_member_epoch(request.member_epoch, epochs, || true, "rejoin")?;
@@ -111,7 +111,7 @@ impl<'a> CheckedShareHeartbeat<'a> {
         let (request, member_id) = (self.request, self.request.member_id.as_str());
         let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(str_bytes(member_id)));
         if request.member_epoch == LEAVING_EPOCH {
-            find_member(group, member_id)?;
+            group.require_member(member_id)?;
             rebalance::remove_member(group, member_id, runtime);
             return Ok(response.with_member_epoch(LEAVING_EPOCH));
         }
@@ -135,9 +135,11 @@ impl<'a> CheckedShareHeartbeat<'a> {
         if group.epoch() != group.target_epoch() || runtime.share_orders.is_pending(&group.id) {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
-        let deadlines = group.deadlines(member_id).expect("it was there, or has entered");
-        deadlines.set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
-        let current = &find_member(group, member_id)?.current;
+        let member = group.member_mut(member_id).expect("it was there, or has entered");
+        member
+            .deadlines
+            .set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
+        let current = &member.current;
         let send_assignment = request.subscribed_topic_names.is_some() || assignment_changed;
         Ok(response
             .with_member_epoch(current.epoch)
@@ -210,12 +212,6 @@ impl From<GroupError> for ShareGroupHeartbeatResponse {
         let (code, message) = error.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }
-}
-
-fn find_member<'a>(group: &'a ShareGroup, member_id: &str) -> Result<&'a Member, GroupError> {
-    group
-        .member(member_id)
-        .ok_or_else(|| GroupError::unknown_member(&group.id, member_id))
 }
 
 fn assignment(assigned: &[TopicPartition]) -> Assignment {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::group::assigned::deadlines::Deadlines;
+use super::group::ShareData;
 use crate::group::assigned::epochs::JOINING_EPOCH;
-use crate::group::member_memory::Charge;
+use crate::group::assigned::group::GroupMember;
 use crate::group::topics::TopicPartition;
 
 /// Approximate memory per member, excluding names and partitions: the struct, its timer and its record entries.
@@ -14,16 +14,7 @@ pub(super) const NAME_BYTES: usize = 48;
 /// Approximate memory per partition: in the target and current assignments, and their records.
 pub(super) const PARTITION_BYTES: usize = 60;
 
-#[derive(Debug)]
-pub(super) struct Member {
-    pub(super) id: Arc<str>,
-    pub(super) profile: Profile,
-    /// The target assignment, sorted.
-    pub(super) target: Vec<TopicPartition>,
-    pub(super) current: CurrentAssignment,
-    pub(super) deadlines: Deadlines,
-    pub(super) charge: Charge,
-}
+pub(crate) type Member = GroupMember<ShareData>;
 
 /// The metadata and subscription that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -43,16 +34,6 @@ pub(crate) struct CurrentAssignment {
     pub(crate) previous_epoch: i32,
     /// Sorted by topic id and partition.
     pub(crate) assigned: Vec<TopicPartition>,
-}
-
-impl Member {
-    /// Recomputes the member's memory usage. Call after changing the member.
-    pub(super) fn update_charge(&mut self, group_id: &str) {
-        let partitions = self.target.len().max(self.current.assigned.len()) * PARTITION_BYTES;
-        // The key of each of the member's three records contains the group id, in appends and checkpoints.
-        let keys = 3 * group_id.len();
-        self.charge.set(self.profile.bytes(&self.id) + partitions + keys);
-    }
 }
 
 impl Profile {

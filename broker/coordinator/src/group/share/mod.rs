@@ -30,7 +30,7 @@ pub use config::ShareGroupConfig;
 pub(super) use group::ShareGroup;
 pub use heartbeat::CheckedShareHeartbeat;
 pub(super) use member::{CurrentAssignment, Profile};
-pub(super) use rebalance::{on_member_timer, resume};
+pub(super) use rebalance::{remove_member, resume};
 pub use seed::ShareGroupSeed;
 pub(super) use state_partitions::{StatePartitions, TopicEntry};
 pub use state_requests::{StateChange, StateOrder};

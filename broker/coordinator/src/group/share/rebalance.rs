@@ -8,7 +8,6 @@ use super::member::{CurrentAssignment, PARTITION_BYTES};
 use super::{assignor, state_requests};
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::TargetEpoch;
-use crate::group::group_entry::{Group, Kind};
 use crate::group::runtime::{Runtime, millis};
 use crate::group::topics::{TopicPartition, metadata_hash};
 
@@ -16,29 +15,32 @@ const LOG_TARGET: &str = "broker::group::share::advance";
 
 /// Bumps the group epoch if `needs_bump` is set or the subscribed topics' metadata has changed. Returns whether it did.
 pub(super) fn maybe_bump_epoch(group: &mut ShareGroup, needs_bump: bool, image: &Image, runtime: &mut Runtime) -> bool {
-    if group.cache.hashed_at == Some(image.offset()) && !needs_bump {
+    if group.data.cache.hashed_at == Some(image.offset()) && !needs_bump {
         return false;
     }
-    group.cache.hashed_at = Some(image.offset());
+    group.data.cache.hashed_at = Some(image.offset());
     let hash = metadata_hash(group.topics(), image);
     let bump = needs_bump || hash != group.metadata_hash();
     if bump {
-        group.bump_epoch(hash, runtime);
+        group.bump_epoch(hash);
+        runtime.counters.share_epochs += 1;
     }
     bump
 }
 
 /// Whether the target assignment has the current epoch but no longer matches the initialized partitions.
 pub(super) fn targets_are_outdated(group: &mut ShareGroup, image: &Image) -> bool {
-    if group.cache.targets_current || group.target_epoch() != group.epoch() || is_planted(Bug::ShareNewStatesUnassigned)
+    if group.data.cache.targets_current
+        || group.target_epoch() != group.epoch()
+        || is_planted(Bug::ShareNewStatesUnassigned)
     {
         return false;
     }
     let mut targets: Vec<TopicPartition> = group.members().flat_map(|member| &member.target).copied().collect();
     targets.sort_unstable();
     targets.dedup();
-    group.cache.targets_current = targets == assignor::all_assignable(group, image);
-    !group.cache.targets_current
+    group.data.cache.targets_current = targets == assignor::all_assignable(group, image);
+    !group.data.cache.targets_current
 }
 
 /// Computes the target assignment for the group epoch, unless it is current, the assignment interval has not elapsed,
@@ -51,7 +53,7 @@ pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Ru
     let interval_ms = runtime.config.share.timing.assignment_interval_ms(&group.id, image);
     let is_early = group.targets().is_younger_than(interval_ms, runtime.now.wall_ms);
     // The first assignment moves no partitions, so it need not wait for the interval.
-    let are_first = assigned == 0 && group.cache.has_new_states;
+    let are_first = assigned == 0 && group.data.cache.has_new_states;
     if is_early && !are_first {
         return;
     }
@@ -62,11 +64,8 @@ pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Ru
     if added > 0 && !runtime.config.member_memory.fits(added * PARTITION_BYTES) {
         return;
     }
-    for (member_id, target) in assignor::changed_targets(group, image) {
-        group.set_target(&member_id, target);
-    }
-    group.set_target_epoch(TargetEpoch::new(group.epoch(), runtime.now.wall_ms));
-    (group.cache.targets_current, group.cache.has_new_states) = (true, false);
+    group.set_targets(assignor::changed_targets(group, image), runtime.now.wall_ms);
+    (group.data.cache.targets_current, group.data.cache.has_new_states) = (true, false);
     tracing::debug!(
         target: LOG_TARGET,
         group = &*group.id,
@@ -108,23 +107,11 @@ pub(super) fn reconcile_member(group: &mut ShareGroup, member_id: &str, has_new_
 }
 
 /// Removes a member and bumps the group epoch.
-pub(super) fn remove_member(group: &mut ShareGroup, member_id: &str, runtime: &mut Runtime) {
+pub(crate) fn remove_member(group: &mut ShareGroup, member_id: &str, runtime: &mut Runtime) {
     group.remove(member_id, runtime);
     maybe_bump_epoch(group, true, &runtime.image(), runtime);
     if group.size() == 0 {
         group.set_target_epoch(TargetEpoch::for_empty_group(group.epoch()));
-    }
-}
-
-/// Removes the member if it has missed a deadline.
-pub(crate) fn on_member_timer(group: &mut Group, member_id: &str, runtime: &mut Runtime) {
-    let Kind::Share(share) = &mut group.kind else {
-        return;
-    };
-    let deadlines = share.deadlines(member_id);
-    if deadlines.is_some_and(|deadlines| deadlines.check_expired(runtime)) {
-        remove_member(share, member_id, runtime);
-        group.write(Vec::new(), runtime);
     }
 }
 
@@ -133,8 +120,8 @@ pub(crate) fn on_member_timer(group: &mut Group, member_id: &str, runtime: &mut 
 pub(crate) fn resume(group: &mut ShareGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.share.timing;
     let timeout_ms = millis(timing.session_timeout_ms(&group.id, &runtime.image()));
-    for deadlines in group.all_deadlines() {
-        deadlines.set_once(DeadlineKind::Heartbeat, timeout_ms, runtime);
+    for member in group.members_mut() {
+        member.deadlines.set_once(DeadlineKind::Heartbeat, timeout_ms, runtime);
     }
     let is_deleting = !group.states().deleting.is_empty() && !is_planted(Bug::ShareDeletionNotResumed);
     if is_deleting || !group.states().initializing.is_empty() {

@@ -110,8 +110,8 @@ impl Orders {
 /// Starts the share state change that the group needs: unfinished deletions first, otherwise initialization of
 /// subscribed partitions.
 pub(super) fn sync_states(group: &mut ShareGroup, image: &Image, runtime: &mut Runtime) {
-    let is_complete = group.cache.initialized_at == Some(image.offset());
-    if is_complete || group.backoff.is_some() || runtime.share_orders.is_pending(&group.id) {
+    let is_complete = group.data.cache.initialized_at == Some(image.offset());
+    if is_complete || group.data.backoff.is_some() || runtime.share_orders.is_pending(&group.id) {
         return;
     }
     let states = group.states();
@@ -129,11 +129,11 @@ pub(super) fn sync_states(group: &mut ShareGroup, image: &Image, runtime: &mut R
         offsets.extend(missing.map(|partition| (partition, if is_added(partition) { 0 } else { UNSET_START_OFFSET })));
     }
     if offsets.is_empty() {
-        group.cache.initialized_at = Some(image.offset());
+        group.data.cache.initialized_at = Some(image.offset());
     } else if fits_in_memory(group, &offsets, image, runtime) {
         initialize(group, offsets, None, image, runtime);
     } else {
-        group.failures = group.failures.saturating_add(1);
+        group.data.failures = group.data.failures.saturating_add(1);
         back_off(group, runtime);
     }
 }
@@ -166,7 +166,8 @@ pub(super) fn initialize(
     runtime: &mut Runtime,
 ) {
     if offsets.keys().any(|&it| group.states().is_initializing(it)) && !is_planted(Bug::ShareStateAskedInSameEpoch) {
-        group.bump_epoch(group.metadata_hash(), runtime);
+        group.bump_epoch(group.metadata_hash());
+        runtime.counters.share_epochs += 1;
     }
     group.change_states(|states| {
         for &partition in offsets.keys() {
@@ -209,18 +210,18 @@ pub(super) fn delete(
 
 /// Delays the group's automatic share state requests with exponential backoff.
 pub(super) fn back_off(group: &mut ShareGroup, runtime: &mut Runtime) {
-    let backoff_ms = INITIAL_BACKOFF_MS << group.failures.saturating_sub(1).min(20);
+    let backoff_ms = INITIAL_BACKOFF_MS << group.data.failures.saturating_sub(1).min(20);
     let backoff_ms = backoff_ms.min(runtime.config.share.max_retry_pause_ms);
     let timer = Timer::ShareStates {
         group: Arc::clone(&group.id),
     };
-    runtime.timers.cancel(group.backoff.take());
-    group.backoff = Some(runtime.schedule(backoff_ms, timer));
+    runtime.timers.cancel(group.data.backoff.take());
+    group.data.backoff = Some(runtime.schedule(backoff_ms, timer));
 }
 
 pub(crate) fn on_backoff_elapsed(group: &mut Group, runtime: &mut Runtime) {
     if let Kind::Share(share) = &mut group.kind {
-        share.backoff = None;
+        share.data.backoff = None;
         sync_states(share, &runtime.image(), runtime);
         write(group, runtime);
     }
@@ -269,10 +270,10 @@ impl Shard {
         {
             apply_outcome(share, &order, failures);
             if failures.is_empty() {
-                share.failures = 0;
+                share.data.failures = 0;
                 sync_states(share, &runtime.image(), runtime);
             } else {
-                share.failures = share.failures.saturating_add(1);
+                share.data.failures = share.data.failures.saturating_add(1);
                 back_off(share, runtime);
             }
             write(group, runtime);
@@ -299,7 +300,7 @@ impl Shard {
             runtime.respond(token, failure_response(response, error));
         }
         if let Some(Kind::Share(share)) = self.groups.get_mut(group_id).map(|group| &mut group.kind) {
-            share.failures = share.failures.saturating_add(1);
+            share.data.failures = share.data.failures.saturating_add(1);
             back_off(share, runtime);
         }
     }
@@ -324,8 +325,8 @@ impl Shard {
         for group in self.groups.values_mut() {
             let Kind::Share(share) = &mut group.kind else { continue };
             let missing = share.states().topics().filter(|&id| image.topic_by_id(id).is_none());
-            let (deleted, new): (BTreeSet<Uuid>, _) = missing.partition(|id| share.cache.missing.contains(id));
-            share.cache.missing = new;
+            let (deleted, new): (BTreeSet<Uuid>, _) = missing.partition(|id| share.data.cache.missing.contains(id));
+            share.data.cache.missing = new;
             if !deleted.is_empty() {
                 share.change_states(|states| deleted.into_iter().for_each(|id| states.remove_topic(id)));
                 group.write(Vec::new(), &mut self.runtime);
@@ -350,5 +351,5 @@ fn apply_outcome(group: &mut ShareGroup, order: &StateOrder, failures: &Failures
             }
         }
     });
-    group.cache.has_new_states = true;
+    group.data.cache.has_new_states = true;
 }

@@ -35,7 +35,7 @@ impl Shard {
         let topology = group.topology().cloned().unwrap_or_default();
         DescribedGroup {
             group_state: group.state().name().into(),
-            group_epoch: group.epoch().number,
+            group_epoch: group.epoch(),
             assignment_epoch: group.target_epoch(),
             topology: Some(describe_topology(group, &topology, &self.runtime.image())),
             members: group.members().map(|it| describe_member(it, &topology)).collect(),
@@ -49,7 +49,7 @@ impl Shard {
         if let Some(Kind::Streams(group)) = self.groups.get(group_id).map(|group| &group.kind) {
             described.assignor_name = Some(assignor::NAME.into());
             if with_description {
-                described.topology_description = group.transient.description.get().cloned();
+                described.topology_description = group.data.transient.description.get().cloned();
                 described.topology_description_status = match described.topology_description {
                     Some(_) => DescribedGroupV1::AVAILABLE,
                     None => DescribedGroupV1::NOT_STORED,
@@ -146,8 +146,8 @@ fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
         process_id: profile.process_id,
         user_endpoint: profile.endpoint,
         client_tags: profile.tags,
-        task_offsets: member.task_offsets.clone(),
-        task_end_offsets: member.task_end_offsets.clone(),
+        task_offsets: member.transient.task_offsets.clone(),
+        task_end_offsets: member.transient.task_end_offsets.clone(),
         assignment: assignment(member.current.assigned.keys(), topology),
         target_assignment: assignment(member.target.iter(), topology),
         ..DescribedMember::default()

@@ -19,7 +19,7 @@ use super::layout::{Layout, status};
 use super::member::{CurrentAssignment, Member, Profile, Role, Task, Tasks, offsets_bytes};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
-use super::{STREAMS, describe, rebalance, static_member};
+use super::{STREAMS, describe, rebalance, reconcile, static_member};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
@@ -238,12 +238,12 @@ impl CheckedStreamsHeartbeat<'_> {
         if is_first {
             group.set_topology(Arc::clone(&topology));
         }
-        if group.size() == 0 && group.transient.delayed_until_ms <= now_ms {
+        if group.size() == 0 && group.data.transient.delayed_until_ms <= now_ms {
             let delay_ms = runtime.config.streams.initial_rebalance_delay_ms(&group.id, image);
-            group.transient.delayed_until_ms = now_ms.saturating_add(millis(delay_ms));
+            group.data.transient.delayed_until_ms = now_ms.saturating_add(millis(delay_ms));
         }
         if let Some(profile) = update.profile {
-            group.set_profile(member_id, profile);
+            group.store_profile(member_id, profile);
         }
         if let Some(predecessor) = &update.replaced {
             static_member::take_over(group, member_id, predecessor, runtime);
@@ -251,7 +251,9 @@ impl CheckedStreamsHeartbeat<'_> {
         self.record_task_offsets(group);
         rebalance::maybe_bump_epoch(group, update.cached_layout, update.needs_bump, image, runtime);
         let delay = rebalance::update_targets(group, &topology, &layout, image, runtime).err();
-        let assignment_changed = rebalance::reconcile_member(group, member_id, update.owned.as_ref(), runtime);
+        let assignment_changed = group.reconcile(member_id, runtime, |group, member| {
+            reconcile::next_assignment(group, member, update.owned.as_ref())
+        });
         if request.shutdown_application {
             request_shutdown(group, member_id);
         }
@@ -261,9 +263,9 @@ impl CheckedStreamsHeartbeat<'_> {
         let mut interval_ms = timing.heartbeat_interval_ms(&group.id, image);
         let member = group.member_mut(member_id).expect("it was there, or has entered");
         if is_joining {
-            member.new_until_ms = now_ms.saturating_add(millis(interval_ms));
+            member.transient.new_until_ms = now_ms.saturating_add(millis(interval_ms));
         }
-        let expects_target = delay.is_some() || now_ms < member.new_until_ms;
+        let expects_target = delay.is_some() || now_ms < member.transient.new_until_ms;
         // Kafka Streams stops after two heartbeat intervals without its source topics, so do not shorten the interval
         // then.
         if member.current.state.expects_assignment(expects_target) && !layout.has_problem(Status::MISSING_SOURCE_TOPICS)
@@ -292,8 +294,8 @@ impl CheckedStreamsHeartbeat<'_> {
         if moves_endpoint && !is_first {
             rebalance::endpoints_changed(group);
         }
-        response.endpoint_information_epoch = group.transient.endpoints_epoch;
-        if moves_endpoint || request.endpoint_information_epoch != group.transient.endpoints_epoch {
+        response.endpoint_information_epoch = group.data.transient.endpoints_epoch;
+        if moves_endpoint || request.endpoint_information_epoch != group.data.transient.endpoints_epoch {
             response.partitions_by_user_endpoint = Some(describe::endpoints(group, &topology, image));
         }
         response.status = Some(statuses(group, &layout, is_stale, delay).chain(missing_tags).collect());
@@ -303,9 +305,12 @@ impl CheckedStreamsHeartbeat<'_> {
     fn record_task_offsets(&self, group: &mut StreamsGroup) {
         let has_offsets = self.offsets.iter().any(Option::is_some);
         if let Some(member) = group.member_mut(&self.request.member_id).filter(|_| has_offsets) {
-            for (known, reported) in [&mut member.task_offsets, &mut member.task_end_offsets]
-                .into_iter()
-                .zip(&self.offsets)
+            for (known, reported) in [
+                &mut member.transient.task_offsets,
+                &mut member.transient.task_end_offsets,
+            ]
+            .into_iter()
+            .zip(&self.offsets)
             {
                 reported.iter().for_each(|reported| known.clone_from(reported));
             }
@@ -378,22 +383,22 @@ fn check_tasks(
 /// Records whether the member has confirmed its assignment. Returns whether the response must include the assignment.
 fn track_confirmation(member: &mut Member, owned: Option<&Tasks>, assignment_changed: bool) -> bool {
     let current = &member.current;
-    member.has_confirmed = match owned {
+    member.transient.has_confirmed = match owned {
         Some(owned) => owned.iter().eq(current.assigned.keys()),
-        None => member.has_confirmed && !assignment_changed,
+        None => member.transient.has_confirmed && !assignment_changed,
     };
-    assignment_changed || !(member.has_confirmed || is_planted(Bug::TasksToldOnce))
+    assignment_changed || !(member.transient.has_confirmed || is_planted(Bug::TasksToldOnce))
 }
 
 fn request_shutdown(group: &mut StreamsGroup, member_id: &Arc<str>) {
-    if group.transient.shutdown_by.is_none() {
+    if group.data.transient.shutdown_by.is_none() {
         tracing::info!(
             target: LOG_TARGET,
             group = &*group.id,
             member = &**member_id,
             "a member requested application shutdown"
         );
-        group.transient.shutdown_by = Some(Arc::clone(member_id));
+        group.data.transient.shutdown_by = Some(Arc::clone(member_id));
     }
 }
 
@@ -413,8 +418,8 @@ fn statuses(
     let problem = layout
         .problem
         .as_ref()
-        .map(|it| group.transient.creation.with_last_error(it));
-    let stopped = group.transient.shutdown_by.as_ref().map(|member_id| {
+        .map(|it| group.data.transient.creation.with_last_error(it));
+    let stopped = group.data.transient.shutdown_by.as_ref().map(|member_id| {
         let detail = format!("Member {member_id} requested a shutdown of the application.");
         status(Status::SHUTDOWN_APPLICATION, detail)
     });

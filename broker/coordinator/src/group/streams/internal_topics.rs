@@ -44,10 +44,10 @@ impl Shard {
         let Ok((group, runtime)) = self.streams_group(group_id) else {
             return Vec::new();
         };
-        let (Some(topology), Some(cached)) = (group.topology(), &group.cached_layout) else {
+        let (Some(topology), Some(cached)) = (group.topology(), &group.data.cached_layout) else {
             return Vec::new();
         };
-        let is_due = group.size() > 0 && now.monotonic_ms >= group.transient.creation.not_before_ms;
+        let is_due = group.size() > 0 && now.monotonic_ms >= group.data.transient.creation.not_before_ms;
         if !is_due || !cached.layout.has_problem(Status::MISSING_INTERNAL_TOPICS) {
             return Vec::new();
         }
@@ -69,7 +69,7 @@ impl Shard {
             Some(creatable)
         });
         let creatable = creatable.collect();
-        group.transient.creation.not_before_ms = now.monotonic_ms.saturating_add(RETRY_MS);
+        group.data.transient.creation.not_before_ms = now.monotonic_ms.saturating_add(RETRY_MS);
         creatable
     }
 
@@ -77,7 +77,7 @@ impl Shard {
     pub fn missing_topics_tried(&mut self, group_id: &str, error: Option<&str>) {
         if let Ok((group, _)) = self.streams_group(group_id) {
             let kept = error.map(|reason| reason[..reason.floor_char_boundary(MAX_ERROR_BYTES)].to_owned());
-            group.transient.creation.last_error = kept;
+            group.data.transient.creation.last_error = kept;
         }
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use client::streams::{Endpoint, KeyValue, TaskOffset};
 
-use crate::group::assigned::deadlines::Deadlines;
-use crate::group::assigned::epochs::MemberState;
-use crate::group::member_memory::Charge;
+use super::group::StreamsData;
+use crate::group::assigned::exclusive::Ownership;
+use crate::group::assigned::group::GroupMember;
 
 /// Approximate memory per member, excluding names and tasks: the struct, its timer and its record entries.
 const MEMBER_BYTES: usize = size_of::<Member>() + 1_000;
@@ -41,28 +41,25 @@ pub(super) type Tasks = BTreeSet<(Role, Task)>;
 /// Tasks, each with the member epoch in which it was assigned (0 for standbys).
 pub(super) type OwnedTasks = BTreeMap<(Role, Task), i32>;
 
-#[derive(Debug)]
-pub(super) struct Member {
-    pub(super) id: Arc<str>,
-    pub(super) profile: Profile,
-    pub(super) target: Tasks,
-    pub(super) current: CurrentAssignment,
-    pub(super) deadlines: Deadlines,
+pub(crate) type Member = GroupMember<StreamsData>;
+
+/// Member state that is not persisted.
+#[derive(Debug, Default)]
+pub(crate) struct Transient {
     /// Monotonic time until which the member counts as new, because more members are likely to join with it.
     pub(super) new_until_ms: u64,
     /// The member has reported owning its assignment. Until then every response repeats the assignment, in case one was
     /// lost.
     pub(super) has_confirmed: bool,
-    /// The last reported changelog offsets of the member's local state, sorted by task. Not persisted.
+    /// The last reported changelog offsets of the member's local state, sorted by task.
     pub(super) task_offsets: Vec<TaskOffset>,
-    /// The last reported changelog end offsets, sorted by task. Not persisted.
+    /// The last reported changelog end offsets, sorted by task.
     pub(super) task_end_offsets: Vec<TaskOffset>,
-    pub(super) charge: Charge,
 }
 
 /// The metadata that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Profile {
+pub(crate) struct Profile {
     /// Set for static members.
     pub(super) instance_id: Option<Arc<str>>,
     pub(super) rack_id: Option<Arc<str>>,
@@ -77,36 +74,11 @@ pub(super) struct Profile {
     pub(super) tags: Vec<KeyValue>,
 }
 
-/// A member's epoch, tasks and reconciliation state.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct CurrentAssignment {
-    pub(super) epoch: i32,
-    /// Still accepted from a member that missed a response.
-    pub(super) previous_epoch: i32,
-    pub(super) state: MemberState,
-    pub(super) assigned: OwnedTasks,
-    /// Tasks pending revocation, until the member acknowledges.
-    pub(super) revoking: OwnedTasks,
-}
+pub(super) type CurrentAssignment = Ownership<OwnedTasks>;
 
 impl Member {
-    /// Whether the member has reached the target assignment of this epoch.
-    pub(super) fn is_reconciled(&self, target_epoch: i32) -> bool {
-        self.current.state == MemberState::Stable && self.current.epoch == target_epoch
-    }
-
-    /// Recomputes the member's memory usage. Call after changing the member.
-    pub(super) fn update_charge(&mut self, group_id: &str) {
-        // Charge for the whole target up front, so that reconciliation never hits the memory limit.
-        let owned = self.current.assigned.len() + self.current.revoking.len();
-        let tasks = self.target.len().max(owned) * TASK_BYTES;
-        // The key of each of the member's three records contains the group id, in appends and checkpoints.
-        self.charge
-            .set(self.profile.bytes(&self.id) + tasks + 3 * group_id.len() + self.offsets_bytes());
-    }
-
     pub(super) fn offsets_bytes(&self) -> usize {
-        offsets_bytes(&self.task_offsets) + offsets_bytes(&self.task_end_offsets)
+        offsets_bytes(&self.transient.task_offsets) + offsets_bytes(&self.transient.task_end_offsets)
     }
 }
 
@@ -127,6 +99,12 @@ impl Profile {
             .chain(self.endpoint.iter().map(|it| &it.host));
         let own: usize = names.chain(tags).map(|name| name.len()).sum();
         MEMBER_BYTES + 2 * (member_id.len() + own) + self.tags.len() * TAG_BYTES
+    }
+}
+
+impl Default for CurrentAssignment {
+    fn default() -> Self {
+        Self::joining(0)
     }
 }
 

@@ -39,7 +39,7 @@ mod tests;
 
 pub use config::StreamsConfig;
 pub(super) use group::StreamsGroup;
-pub(super) use rebalance::{on_member_timer, resume};
+pub(super) use rebalance::{remove_member, resume};
 pub use request::CheckedStreamsHeartbeat;
 
 /// The group type and protocol type of streams groups.

@@ -1,13 +1,11 @@
-//! Validates offset commits and fetches for a streams group.
+//! Validates offset commits for a streams group.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use storage::planted::{Bug, is_planted};
 
 use super::group::StreamsGroup;
-use super::member::{Member, Role, Task};
-use crate::group::assigned::offsets::{self, MemberEpoch};
+use super::member::{Role, Task};
 
 /// An older epoch is valid for the partitions of tasks that have been active on the member since that epoch.
 pub(crate) fn check_commit(
@@ -16,30 +14,11 @@ pub(crate) fn check_commit(
     request: &OffsetCommitRequest,
     is_transactional: bool,
 ) -> Result<(), ResponseError> {
-    if offsets::allows_non_member_commit(request, is_transactional, group.size()) {
-        return Ok(());
-    }
-    let member = group.member(&request.member_id).ok_or(ResponseError::UnknownMemberId)?;
-    let (current, epoch) = (&member.current, request.generation_id_or_member_epoch);
-    let owned_since = |topic: &str, partition| {
-        let subtopology = group.topology()?.reader_of(topic)?;
-        let task = (Role::Active, Task { subtopology, partition });
-        current.assigned.get(&task).or_else(|| current.revoking.get(&task))
-    };
-    epoch_of(member).check_commit(api_version, request, is_transactional, |topic, partition| {
-        owned_since(&topic.name, partition).is_some_and(|since| *since <= epoch)
+    group.check_commit(api_version, request, is_transactional, |current, topic, partition| {
+        let subtopology = group.topology().and_then(|topology| topology.reader_of(&topic.name));
+        let task = subtopology.map(|subtopology| (Role::Active, Task { subtopology, partition }));
+        let since = task.and_then(|task| current.assigned.get(&task).or_else(|| current.revoking.get(&task)));
+        since.is_some_and(|since| *since <= request.generation_id_or_member_epoch)
             || is_planted(Bug::OldEpochCommitsAnyTask)
     })
-}
-
-/// See [`offsets::check_fetch`].
-pub(crate) fn check_fetch(group: &StreamsGroup, request: &OffsetFetchRequestGroup) -> Result<(), ResponseError> {
-    offsets::check_fetch(request, |member_id| group.member(member_id).map(epoch_of))
-}
-
-fn epoch_of(member: &Member) -> MemberEpoch {
-    MemberEpoch {
-        epoch: member.current.epoch,
-        is_classic: false,
-    }
 }

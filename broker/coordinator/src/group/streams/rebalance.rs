@@ -10,14 +10,11 @@ use super::assignor::{self, AssignorMember, SubtopologySpec};
 use super::group::{CachedLayout, StreamsGroup};
 use super::layout::Layout;
 use super::member::{Member, Role, TASK_BYTES, Tasks};
-use super::reconcile;
 use super::records::Epoch;
 use super::topology::Topology;
-use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{MemberState, TargetEpoch, epoch_after};
-use crate::group::group_entry::{Group, Kind};
+use crate::group::assigned::epochs::{TargetEpoch, epoch_after};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::{Runtime, millis};
+use crate::group::runtime::Runtime;
 use crate::group::topics::metadata_hash;
 
 const LOG_TARGET: &str = "broker::group::streams::advance";
@@ -32,11 +29,11 @@ pub(super) fn current_layout(
     image: &Image,
 ) -> Result<CachedLayout, GroupError> {
     let metadata_offset = image.offset();
-    let metadata_hash = match &group.cached_layout {
+    let metadata_hash = match &group.data.cached_layout {
         Some(cached) if cached.metadata_offset == metadata_offset => cached.metadata_hash,
         _ => metadata_hash(topology.required_topics(), image),
     };
-    let layout = match &group.cached_layout {
+    let layout = match &group.data.cached_layout {
         Some(cached) if cached.metadata_hash == metadata_hash => Arc::clone(&cached.layout),
         _ => Arc::new(Layout::new(topology, image)?),
     };
@@ -57,13 +54,13 @@ pub(super) fn maybe_bump_epoch(
 ) {
     let ready = group.topology().filter(|_| cached.layout.is_ready());
     let current = Epoch {
-        number: group.epoch().number,
+        number: group.epoch(),
         metadata_hash: cached.metadata_hash,
         ready_topology: ready.map(|topology| topology.epoch()),
         standby_replicas: Some(runtime.config.streams.standby_replicas(&group.id, image)),
     };
-    group.cached_layout = Some(cached);
-    if needs_bump || current != group.epoch() {
+    group.data.cached_layout = Some(cached);
+    if needs_bump || current != group.epoch_record() {
         bump_epoch(group, current, runtime);
     }
 }
@@ -77,8 +74,8 @@ pub(super) fn update_targets(
     image: &Image,
     runtime: &Runtime,
 ) -> Result<(), &'static str> {
-    let epoch = group.epoch();
-    if runtime.now.monotonic_ms < group.transient.delayed_until_ms {
+    let epoch = group.epoch_record();
+    if runtime.now.monotonic_ms < group.data.transient.delayed_until_ms {
         return Err("Assignment is delayed by group.streams.initial.rebalance.delay.ms.");
     } else if group.target_epoch() == epoch.number {
         return Ok(());
@@ -113,13 +110,8 @@ pub(super) fn update_targets(
     }
     let targets = group.members().zip(assignor::assign(&specs, &work, replicas));
     let changed = targets.filter(|(member, target)| member.target != *target);
-    let changed: Vec<_> = changed
-        .map(|(member, target)| (Arc::clone(&member.id), target))
-        .collect();
-    for (member_id, target) in changed {
-        group.set_target(&member_id, target);
-    }
-    group.set_target_epoch(TargetEpoch::new(epoch.number, runtime.now.wall_ms));
+    let changed = changed.map(|(member, target)| (Arc::clone(&member.id), target));
+    group.set_targets(changed.collect(), runtime.now.wall_ms);
     tracing::debug!(
         target: LOG_TARGET,
         group = &*group.id,
@@ -133,7 +125,7 @@ pub(super) fn update_targets(
 /// A member's target. Other tasks whose offsets it has reported count as its standbys, since it has their state on disk.
 fn with_local_state<'a>(member: &'a Member, topology: &Topology) -> Cow<'a, Tasks> {
     let mut tasks = Cow::Borrowed(&member.target);
-    for offset in &member.task_offsets {
+    for offset in &member.transient.task_offsets {
         let task = topology.task(&offset.subtopology_id, offset.partition);
         if !tasks.contains(&(Role::Active, task)) && !tasks.contains(&(Role::Standby, task)) {
             tasks.to_mut().insert((Role::Standby, task));
@@ -142,58 +134,24 @@ fn with_local_state<'a>(member: &'a Member, topology: &Topology) -> Cow<'a, Task
     tasks
 }
 
-/// Moves a member one step towards its target assignment. Returns whether its assigned tasks changed.
-pub(super) fn reconcile_member(
-    group: &mut StreamsGroup,
-    member_id: &str,
-    owned: Option<&Tasks>,
-    runtime: &mut Runtime,
-) -> bool {
-    let Some(member) = group.member(member_id) else {
-        return false;
-    };
-    let Some(next) = reconcile::next_assignment(group, member, owned) else {
-        return false;
-    };
-    let assignment_changed = next.assigned != member.current.assigned;
-    group.set_current(member_id, next);
-    if let Some(member) = group.member_mut(member_id) {
-        member.deadlines.clear(DeadlineKind::Revoke);
-        update_revoke_deadline(member, runtime);
-    }
-    assignment_changed
-}
-
 /// Removes a member and bumps the group epoch.
-pub(super) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: &mut Runtime) {
+pub(crate) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: &mut Runtime) {
     let Some(member) = group.remove(member_id, runtime) else {
         return;
     };
     if member.profile.endpoint.is_some() {
         endpoints_changed(group);
     }
-    bump_epoch(group, group.epoch(), runtime);
+    bump_epoch(group, group.epoch_record(), runtime);
     if group.size() == 0 {
-        group.set_target_epoch(TargetEpoch::for_empty_group(group.epoch().number));
+        group.set_target_epoch(TargetEpoch::for_empty_group(group.epoch()));
     }
 }
 
 /// Bumps the endpoint information epoch, so that all members receive the endpoint-to-partition mapping again.
 pub(super) fn endpoints_changed(group: &mut StreamsGroup) {
     // Wrap to 0, because clients start with a negative epoch.
-    group.transient.endpoints_epoch = group.transient.endpoints_epoch.checked_add(1).unwrap_or(0);
-}
-
-/// Removes the member if it has missed a deadline.
-pub(crate) fn on_member_timer(group: &mut Group, member_id: &str, runtime: &mut Runtime) {
-    let Kind::Streams(streams) = &mut group.kind else {
-        return;
-    };
-    let member = streams.member_mut(member_id);
-    if member.is_some_and(|member| member.deadlines.check_expired(runtime)) {
-        remove_member(streams, member_id, runtime);
-        group.write(Vec::new(), runtime);
-    }
+    group.data.transient.endpoints_epoch = group.data.transient.endpoints_epoch.checked_add(1).unwrap_or(0);
 }
 
 /// Starts the members' missing deadlines after the group was rebuilt from its records.
@@ -201,13 +159,10 @@ pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.streams.timing;
     let timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group.members_mut() {
-        member
-            .deadlines
-            .set_once(DeadlineKind::Heartbeat, millis(timeout_ms), runtime);
-        update_revoke_deadline(member, runtime);
+        member.resume(timeout_ms, runtime);
     }
     // The endpoint epoch is not persisted and must differ from any that a member has seen, so derive it from the clock.
-    group.transient.endpoints_epoch = match group.transient.endpoints_epoch {
+    group.data.transient.endpoints_epoch = match group.data.transient.endpoints_epoch {
         0 => runtime.now.wall_ms.wrapping_mul(64).rem_euclid(i32::MAX.into()) as i32,
         known => known,
     };
@@ -215,16 +170,7 @@ pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
 }
 
 fn bump_epoch(group: &mut StreamsGroup, template: Epoch, runtime: &mut Runtime) {
-    let number = epoch_after(group.epoch().number);
-    group.set_epoch(Epoch { number, ..template });
+    let number = epoch_after(group.epoch());
+    group.set_epoch_record(Epoch { number, ..template });
     runtime.counters.streams_epochs += 1;
-}
-
-fn update_revoke_deadline(member: &mut Member, runtime: &mut Runtime) {
-    if member.current.state == MemberState::Revoking {
-        let timeout_ms = millis(member.profile.rebalance_timeout_ms);
-        member.deadlines.set_once(DeadlineKind::Revoke, timeout_ms, runtime);
-    } else {
-        member.deadlines.clear(DeadlineKind::Revoke);
-    }
 }

@@ -78,20 +78,10 @@ pub(super) fn leave(group: &mut StreamsGroup, member_id: &str) {
 
 /// Gives a member that has just joined the target and the tasks of its predecessor, which is removed.
 pub(super) fn take_over(group: &mut StreamsGroup, member_id: &Arc<str>, predecessor: &str, runtime: &mut Runtime) {
-    let Some(before) = group.member(predecessor) else {
-        return;
-    };
-    let target = before.target.clone();
-    let current = CurrentAssignment {
-        epoch: JOINING_EPOCH,
-        previous_epoch: JOINING_EPOCH,
-        ..before.current.clone()
-    };
+    group.inherit_assignments(member_id, predecessor);
     if *predecessor != **member_id && !Defect::StaticPredecessorKept.is_planted() {
         group.remove(predecessor, runtime);
     }
-    group.set_target(member_id, target);
-    group.set_current(member_id, current);
 }
 
 fn find_by_instance_id<'a>(group: &'a StreamsGroup, instance_id: &str) -> Option<&'a Member> {

@@ -49,7 +49,7 @@ impl Shard {
             .member(&request.member_id)
             .map(|member| member.profile.topology_epoch);
         let is_current = group.topology().is_some_and(|topology| epoch == Some(topology.epoch()));
-        let description = &mut group.transient.description;
+        let description = &mut group.data.transient.description;
         let asks = is_current && description.stored.is_none() && now.monotonic_ms >= description.next_request_ms;
         if asks {
             description.next_request_ms = now.monotonic_ms.saturating_add(REQUEST_INTERVAL_MS);
@@ -77,7 +77,7 @@ impl Shard {
         }
         let mut charge = config.offset_memory.charge();
         charge.set(bytes);
-        group.transient.description.stored = Some((description, charge));
+        group.data.transient.description.stored = Some((description, charge));
         Ok(())
     }
 }

@@ -101,7 +101,7 @@ pub(super) fn changed_targets(
     assignor: Assignor,
     image: &Image,
 ) -> Vec<(Arc<str>, Vec<TopicPartition>)> {
-    let existing = group.subscriptions.topics().filter_map(|name| image.topic(name));
+    let existing = group.data.subscriptions.topics().filter_map(|name| image.topic(name));
     let mut spec = GroupSpec {
         topics: existing.map(|topic| (topic.id, topic.partitions.len())).collect(),
         ..GroupSpec::default()
@@ -111,7 +111,7 @@ pub(super) fn changed_targets(
     for member in group.members() {
         let shared = &member.profile.subscription;
         let subscription = *indexes.entry(Arc::as_ptr(shared)).or_insert_with(|| {
-            let names = group.subscriptions.topics_of(shared).into_iter().flatten();
+            let names = group.data.subscriptions.topics_of(shared).into_iter().flatten();
             let mut topics: Vec<usize> = names
                 .filter_map(|name| spec.topic_index(image.topic(name)?.id))
                 .collect();

@@ -93,27 +93,27 @@ impl Shard {
             return None;
         };
         let (used, resolved) = (
-            group.subscriptions.regexes().len(),
-            group.subscriptions.resolved_count(),
+            group.data.subscriptions.regexes().len(),
+            group.data.subscriptions.resolved_count(),
         );
-        if used == 0 || group.lookups.is_running {
+        if used == 0 || group.data.lookups.is_running {
             return None;
         }
         let image = self.runtime.image();
-        if let Some((began_ms, offset)) = group.lookups.last.filter(|_| resolved > 0) {
+        if let Some((began_ms, offset)) = group.data.lookups.last.filter(|_| resolved > 0) {
             let age_ms = now.monotonic_ms.saturating_sub(began_ms);
             let is_old = age_ms > self.runtime.config.consumer.regex_refresh_interval_ms;
             if age_ms <= MIN_INTERVAL_MS || !(resolved < used || offset != image.offset() || is_old) {
                 return None;
             }
         }
-        group.lookups = Lookups {
+        group.data.lookups = Lookups {
             is_running: true,
             last: Some((now.monotonic_ms, image.offset())),
         };
         Some(Lookup {
             group: Arc::clone(&group.id),
-            regexes: group.subscriptions.regexes().cloned().collect(),
+            regexes: group.data.subscriptions.regexes().cloned().collect(),
             image,
             wall_ms: now.wall_ms,
         })
@@ -129,21 +129,21 @@ impl Shard {
         let Kind::Consumer(consumer) = &mut group.kind else {
             return;
         };
-        consumer.lookups.is_running = false;
+        consumer.data.lookups.is_running = false;
         let mut needs_bump = false;
         for (regex, resolved) in result.found {
-            let before = consumer.subscriptions.resolved(&regex);
+            let before = consumer.data.subscriptions.resolved(&regex);
             let is_redundant = before.is_some_and(|before| {
                 before.topics == resolved.topics || before.metadata_offset > resolved.metadata_offset
             });
-            if is_redundant || !consumer.subscriptions.uses(&regex) {
+            if is_redundant || !consumer.data.subscriptions.uses(&regex) {
                 continue;
             }
             let bytes_before = before.map_or(0, |before| names_bytes(&before.topics));
             let added = names_bytes(&resolved.topics).saturating_sub(bytes_before);
             if added > 0 && !runtime.config.member_memory.fits(added) {
                 // An impossible metadata offset forces a retry.
-                consumer.lookups.last = Some((now.monotonic_ms, i64::MIN));
+                consumer.data.lookups.last = Some((now.monotonic_ms, i64::MIN));
                 continue;
             }
             // A member that switched from another regex still has a target assignment, which must be redistributed.
