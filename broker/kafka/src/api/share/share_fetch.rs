@@ -45,13 +45,8 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
-    let mut body = match share_fetch::decode(&header, &request.body) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_count(&context.limits, body.places.len()) {
-        return close;
-    }
+    let mut body = or_close!(share_fetch::decode(&header, &request.body));
+    or_close!(check_count(&context.limits, body.places.len()));
     let deadline = Instant::now() + MAX_WAIT.min(Duration::from_millis(body.limits.max_wait_ms.max(0) as u64));
     let mut interrupt = context.fetch_interrupter.subscribe(request.body.len() > SMALL_FRAME);
     let is_fetch = header.api.is(ApiKey::ShareFetch);

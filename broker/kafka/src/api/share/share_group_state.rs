@@ -22,14 +22,9 @@ use crate::api::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
     let key = ApiKey::try_from(header.api.key).expect("the codec knows the keys of these APIs");
-    let (group, mut topics) = match share_state::decode_request(key, header.api_version, &request.body) {
-        Ok(decoded) => decoded,
-        Err(error) => return error.into(),
-    };
+    let (group, mut topics) = or_close!(share_state::decode_request(key, header.api_version, &request.body));
     let count = topics.iter().map(|(_, all)| all.len()).sum();
-    if let Err(close) = check_count(&context.limits, weighted_count(&group, count)) {
-        return close;
-    }
+    or_close!(check_count(&context.limits, weighted_count(&group, count)));
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         topics.clear();
     }

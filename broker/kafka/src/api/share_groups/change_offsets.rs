@@ -30,14 +30,9 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: AlterShareGroupOffsetsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: AlterShareGroupOffsetsRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
-    if let Err(close) = check_count(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_count(&context.limits, count));
     let image = Arc::clone(&context.node.image());
     let (coordinator, header) = (locate(context, &request, &body.group_id), detached(&request.header));
     let denied = context
@@ -78,13 +73,8 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
 }
 
 pub(in crate::api) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: DeleteShareGroupOffsetsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_count(&context.limits, body.topics.len()) {
-        return close;
-    }
+    let mut body: DeleteShareGroupOffsetsRequest = or_close!(request.decode());
+    or_close!(check_count(&context.limits, body.topics.len()));
     let (coordinator, header) = (locate(context, &request, &body.group_id), detached(&request.header));
     let denied = context
         .authorizer(&request)

@@ -15,10 +15,7 @@ use crate::api::group_response::encode;
 use crate::api::response_budget::encoded_len;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ShareGroupDescribeRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ShareGroupDescribeRequest = or_close!(request.decode());
     let enabled = check_feature(context);
     let authorizer = context.authorizer(&request);
     let describe = |id: &GroupId| {
@@ -36,10 +33,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let in_memory = size_of::<DescribedGroup>() + group.members.len() * size_of::<Member>();
         in_memory + 2 * encoded_len(group, request.header.api_version)
     };
-    let mut groups = match describe_each(context, &body.group_ids, describe, refused, bytes) {
-        Ok(groups) => groups,
-        Err(close) => return close,
-    };
+    let mut groups = or_close!(describe_each(context, &body.group_ids, describe, refused, bytes));
     for group in &mut groups {
         let assigned = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
         let topics = assigned.map(|it| it.topic_name.as_str());

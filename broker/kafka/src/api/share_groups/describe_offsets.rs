@@ -27,18 +27,13 @@ use crate::api::response_budget::{MAX_ITEMS, TOO_LARGE, check_count, weighted_co
 const LAG_VERSION: i16 = 1;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = match codec::decode(&request.body) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body = or_close!(codec::decode(&request.body));
     let keys_of = |group: &Asked| {
         let topics = group.topics.iter().flatten();
         weighted_count(&group.group_id, topics.map(|topic| topic.partitions.len().max(1)).sum())
     };
     let count = body.groups.iter().map(keys_of).fold(0, usize::saturating_add);
-    if let Err(close) = check_count(&context.limits, count.max(body.groups.len())) {
-        return close;
-    }
+    or_close!(check_count(&context.limits, count.max(body.groups.len())));
     let (context, header) = (Arc::clone(context), detached(&request.header));
     let connection = request.connection;
     Outcome::later(async move {

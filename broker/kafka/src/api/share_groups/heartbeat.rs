@@ -12,10 +12,7 @@ use crate::api::group_members::{Sender, heartbeat_response};
 use crate::api::group_response::{detached, encode, respond};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ShareGroupHeartbeatRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ShareGroupHeartbeatRequest = or_close!(request.decode());
     let sender = Sender::of(&request);
     let authorizer = context.authorizer(&request);
     let topics = body.subscribed_topic_names.iter().flatten().map(|name| name.as_str());

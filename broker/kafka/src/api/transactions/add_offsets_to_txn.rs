@@ -15,10 +15,7 @@ use crate::api::group_response::{detached, encode};
 const FENCED_VERSION: i16 = 2;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AddOffsetsToTxnRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: AddOffsetsToTxnRequest = or_close!(request.decode());
     let authorizer = context.authorizer(&request);
     if let Err(error) = authorizer
         .transactional_id(&body.transactional_id)

@@ -20,10 +20,7 @@ use crate::api::guard::Authorizer;
 use crate::api::response_budget::check_count;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AddPartitionsToTxnRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: AddPartitionsToTxnRequest = or_close!(request.decode());
     let header = detached(&request.header);
     let version = header.api_version;
     let authorizer = context.authorizer(&request);
@@ -46,9 +43,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
                 .with_topics(body.v3_and_below_topics),
         ],
     };
-    if let Err(close) = check_count(&context.limits, transactions.len()) {
-        return close;
-    }
+    or_close!(check_count(&context.limits, transactions.len()));
     let mut seen = BTreeSet::new();
     let unique = transactions
         .into_iter()

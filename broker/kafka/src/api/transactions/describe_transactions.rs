@@ -13,13 +13,8 @@ use crate::api::response_budget::{ResponseBudget, TOO_LARGE, check_count, encode
 use crate::api::{Context, reply};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeTransactionsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_count(&context.limits, body.transactional_ids.len()) {
-        return close;
-    }
+    let body: DescribeTransactionsRequest = or_close!(request.decode());
+    or_close!(check_count(&context.limits, body.transactional_ids.len()));
     let mut budget = ResponseBudget::new(&context.limits);
     let authorizer = context.authorizer(&request);
     let state_of = |id: TransactionalId| {

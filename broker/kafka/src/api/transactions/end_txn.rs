@@ -18,10 +18,7 @@ const FENCED_VERSION: i16 = 2;
 const TXN_V2_VERSION: i16 = 5;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: EndTxnRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: EndTxnRequest = or_close!(request.decode());
     let header = detached(&request.header);
     if let Err(error) = context.authorizer(&request).transactional_id(&body.transactional_id) {
         return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);

@@ -22,13 +22,8 @@ const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 const MAX_REGEX_BYTES: usize = 1 << 20;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ListTransactionsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_count(&context.limits, body.state_filters.len()) {
-        return close;
-    }
+    let body: ListTransactionsRequest = or_close!(request.decode());
+    or_close!(check_count(&context.limits, body.state_filters.len()));
     let context = context.clone();
     Outcome::large(move || {
         let response = match list(&context, &body) {

@@ -14,13 +14,11 @@ use crate::api::response_budget::check_count;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
-    let all = match codec::decode(&request.body, header.api_version) {
-        Ok(all) => all,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_count(&context.limits, all.iter().map(|it| it.partitions.len()).sum()) {
-        return close;
-    }
+    let all = or_close!(codec::decode(&request.body, header.api_version));
+    or_close!(check_count(
+        &context.limits,
+        all.iter().map(|it| it.partitions.len()).sum()
+    ));
     let written = write_txn_markers(&**context, all, context.authorizer(&request).cluster());
     Outcome::later(async move {
         let (response, failed) = written.await;
