@@ -49,13 +49,9 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         });
         if let Err(error) = authorizer.topics(topics) {
             *group = refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
+        } else if body.include_authorized_operations && group.error_code == 0 {
+            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id);
         }
-    }
-    if body.include_authorized_operations {
-        let described = groups.iter_mut().filter(|group| group.error_code == 0);
-        described.for_each(|group| {
-            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id)
-        });
     }
     let (throttle_time_ms, failed) = (0, groups.iter().any(|group| group.error_code != 0));
     if is_v0 {
