@@ -3,16 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
-use kafka_protocol::protocol::StrBytes;
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use weir_config::AuditTarget;
-use weir_coordinator::service::{Broker, PeerRequest, share};
+use weir_coordinator::service::share;
 use weir_network::audit::file;
 
-use super::Context;
+use super::{Context, own_topics};
 
 const LOG_TARGET: &str = "broker::api::audit_writer";
 
@@ -20,7 +17,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// How long shutdown waits for pending lines before it writes them to the broker's log instead.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
-const CREATE_VERSION: i16 = 7;
 const CREATE_TIMEOUT_MS: i32 = 5_000;
 
 impl Context {
@@ -84,19 +80,9 @@ impl Context {
         produced.map_err(|refused| format!("topic {topic}: {}", refused.error))
     }
 
-    /// Uses the broker's defaults, regardless of `auto.create.topics.enable`.
     async fn create_audit_topic(self: &Arc<Self>, name: &str) -> Result<(), String> {
-        let topic = CreatableTopic::default()
-            .with_name(StrBytes::from_string(name.to_owned()).into())
-            .with_num_partitions(-1)
-            .with_replication_factor(-1);
-        let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(CREATE_TIMEOUT_MS);
-        let call = PeerRequest::of(ApiKey::CreateTopics, CREATE_VERSION, &request);
-        let response = self.call_self(&call).await;
-        let response = response.and_then(|response| call.read::<CreateTopicsResponse>(response, CREATE_VERSION));
-        match response.and_then(|mut response| response.topics.pop()?.error_message) {
+        let result = own_topics::create(self, name, Vec::new(), CREATE_TIMEOUT_MS).await;
+        match result.and_then(|result| result.error_message) {
             Some(message) if self.node.image().topic(name).is_none() => {
                 Err(format!("topic {name}: {}", message.as_str()))
             }

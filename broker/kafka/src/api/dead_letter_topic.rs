@@ -6,20 +6,17 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
+use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::features::knows_kafka_4_4;
 use node::metadata::image::ResourceType;
-use weir_coordinator::service::{Broker, PeerRequest};
 use weir_coordinator::share::Refused;
 
-use super::Context;
+use super::{Context, own_topics};
 
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 const OPT_IN: &str = "errors.deadletterqueue.group.enable";
-const CREATE_VERSION: i16 = 7;
 const CREATE_TIMEOUT_MS: i32 = 30_000;
 
 /// Checks that a topic may receive dead letters, and creates it if it is missing and the settings say so.
@@ -52,18 +49,7 @@ async fn create(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
             .with_name(StrBytes::from_static_str(name))
             .with_value(Some(StrBytes::from_static_str(value)))
     });
-    let creation = CreatableTopic::default()
-        .with_name(StrBytes::from_string(topic.to_owned()).into())
-        .with_num_partitions(-1)
-        .with_replication_factor(-1)
-        .with_configs(configs.collect());
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![creation])
-        .with_timeout_ms(CREATE_TIMEOUT_MS);
-    let request = PeerRequest::of(ApiKey::CreateTopics, CREATE_VERSION, &request);
-    let response = context.call_self(&request).await;
-    let response = response.and_then(|frame| request.read::<CreateTopicsResponse>(frame, CREATE_VERSION));
-    let result = response.and_then(|mut response| response.topics.pop());
+    let result = own_topics::create(context, topic, configs.collect(), CREATE_TIMEOUT_MS).await;
     let result = result.ok_or(ResponseError::NotController)?;
     match ResponseError::try_from_code(result.error_code) {
         None | Some(ResponseError::TopicAlreadyExists) => Ok(()),

@@ -71,6 +71,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
+mod own_topics;
 mod partition_lookup;
 mod produce;
 mod push_telemetry;
