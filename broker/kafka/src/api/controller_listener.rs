@@ -14,6 +14,7 @@ use weir_network::peers::PEER_LISTENER;
 use weir_wire::ApiSpec;
 
 use super::{Context, forward};
+use crate::controller::describe::describe_cluster::{BROKERS, CONTROLLERS, error_response};
 
 /// The APIs of Kafka's controller listener, without those that its nodes use among themselves.
 const SERVED_APIS: [ApiKey; 28] = [
@@ -47,10 +48,6 @@ const SERVED_APIS: [ApiKey; 28] = [
     ApiKey::RemoveRaftVoter,
 ];
 
-/// DescribeCluster's endpoint types.
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
-
 /// The name by which requests from the controller listener are recognized. `None` if the node cannot have one.
 pub(super) fn name(config: &BrokerConfig) -> Option<String> {
     let name = config.controller_listener_name();
@@ -77,16 +74,21 @@ pub(super) fn describe_cluster(
     if !access.allows(&request.connection, Operation::Alter, ResourceType::Cluster, CLUSTER) {
         return error_response(
             ResponseError::ClusterAuthorizationFailed,
-            "Cluster authorization failed.",
+            "Cluster authorization failed.".to_owned(),
         );
     }
     match body.endpoint_type {
         CONTROLLERS => {}
         BROKERS => {
             let message = "This is an endpoint of type CONTROLLER. Use a broker's client listener to list the brokers.";
-            return error_response(ResponseError::MismatchedEndpointType, message);
+            return error_response(ResponseError::MismatchedEndpointType, message.to_owned());
         }
-        _ => return error_response(ResponseError::UnsupportedEndpointType, "Unsupported endpoint type."),
+        _ => {
+            return error_response(
+                ResponseError::UnsupportedEndpointType,
+                "Unsupported endpoint type.".to_owned(),
+            );
+        }
     }
     let (node, own) = (&context.node, context.node.meta().node_id);
     let image = node.image();
@@ -110,10 +112,4 @@ pub(super) fn describe_cluster(
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
         .with_controller_id(BrokerId(leader.unwrap_or(own)))
         .with_brokers(controllers)
-}
-
-fn error_response(error: ResponseError, message: &'static str) -> DescribeClusterResponse {
-    DescribeClusterResponse::default()
-        .with_error_code(error.code())
-        .with_error_message(Some(StrBytes::from_static_str(message)))
 }

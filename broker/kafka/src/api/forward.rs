@@ -15,6 +15,7 @@ use weir_network::peers::{Cluster, Forwarded, ForwardedRequests, RequestOrigin};
 use weir_wire::{Part, RequestHeader, Response};
 
 use super::{Api, Context, Handler};
+use crate::controller::describe::BROKER_LOGGER;
 
 /// The APIs that change the metadata or read state that only the controller has.
 const CONTROLLER_APIS: [ApiKey; 20] = [
@@ -60,8 +61,6 @@ const MAX_TRANSFER_WAIT: Duration = Duration::from_secs(3);
 const TRANSFER_POLL: Duration = Duration::from_millis(10);
 /// The placeholder local address that marks a forwarded request.
 const FORWARDED_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// The resource type of broker loggers, which are local to each broker.
-const BROKER_LOGGER: i8 = 8;
 
 impl Context {
     /// Returns the cluster, unless this node is the controller or standalone.

@@ -11,8 +11,8 @@ use super::authorized_operations::{NOT_REQUESTED, ON_CLUSTER};
 use super::{View, text};
 
 /// The endpoint types.
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
+pub(crate) const BROKERS: i8 = 1;
+pub(crate) const CONTROLLERS: i8 = 2;
 
 /// Builds the DescribeCluster response. Version 0 has no endpoint type and lists the brokers.
 pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> DescribeClusterResponse {
@@ -49,7 +49,7 @@ pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> De
         .with_cluster_authorized_operations(operations)
 }
 
-fn error_response(error: ResponseError, message: String) -> DescribeClusterResponse {
+pub(crate) fn error_response(error: ResponseError, message: String) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_error_code(error.code())
         .with_error_message(Some(StrBytes::from_string(message)))

@@ -7,7 +7,7 @@
 mod authorized_operations;
 mod client_quotas;
 mod config_resources;
-mod describe_cluster;
+pub(crate) mod describe_cluster;
 mod describe_topic_partitions;
 mod elect_leaders;
 mod listed_replicas;
