@@ -304,6 +304,7 @@ impl Context {
             audit_lock: Semaphore::new(1),
             controller_listener: controller_listener::name(&config),
             quotas: Arc::new(Quotas::new(node.clone(), &config.network.quotas)),
+            telemetry: Arc::new(ClientTelemetry::new(limits.clone()).with_clock(node.clock().clone())),
             node,
             fetch_sessions: FetchSessions::new(
                 config.network.max_incremental_fetch_session_cache_slots,
@@ -316,7 +317,6 @@ impl Context {
             ),
             config: Arc::new(ArcSwap::new(config)),
             coordinators: Arc::new(coordinators),
-            telemetry: Arc::new(ClientTelemetry::new(limits.clone())),
             telemetry_permits: Semaphore::new(1),
             regex_permits: Semaphore::new(2),
             regex_queue: Arc::new(Semaphore::new(64)),

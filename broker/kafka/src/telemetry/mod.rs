@@ -26,7 +26,7 @@ use std::sync::{Arc, Weak};
 
 use kafka_protocol::error::ResponseError;
 use node::metadata::image::{Image, Overrides, ResourceType};
-use node::{Partition, TopicObserver, topic_id};
+use node::{Clock, Partition, TopicObserver, topic_id};
 use parking_lot::Mutex;
 use storage::compression::{Codec, decompress};
 use uuid::Uuid;
@@ -98,6 +98,8 @@ pub struct ClientTelemetry {
     limits: Arc<LimitCounters>,
     /// Whether any subscription requests metrics.
     wants_metrics: AtomicBool,
+    /// Without a clock, series expire only at the next push.
+    clock: Option<Arc<dyn Clock>>,
 }
 
 #[derive(Default)]
@@ -127,7 +129,14 @@ impl ClientTelemetry {
             series: Mutex::default(),
             limits,
             wants_metrics: AtomicBool::new(false),
+            clock: None,
         }
+    }
+
+    /// Makes each scrape drop the expired series.
+    pub(crate) fn with_clock(mut self, clock: Arc<dyn Clock>) -> Self {
+        self.clock = Some(clock);
+        self
     }
 
     /// Whether any subscription requests metrics. Only then are the telemetry APIs advertised, because clients call
@@ -377,7 +386,11 @@ impl Collector for ClientTelemetry {
             let state = self.state.lock();
             state.instances.values().filter(|it| it.is_connected()).count()
         };
-        self.series.lock().collect(instances, out);
+        let mut series = self.series.lock();
+        if let Some(clock) = &self.clock {
+            series.expire(clock.monotonic_ms());
+        }
+        series.collect(instances, out);
     }
 }
 

@@ -287,6 +287,26 @@ fn exports_pushed_metrics_as_series() {
 }
 
 #[test]
+fn series_expire_without_another_push() {
+    struct At(u64);
+    impl node::Clock for At {
+        fn wall_ms(&self) -> i64 {
+            0
+        }
+        fn monotonic_ms(&self) -> u64 {
+            self.0
+        }
+    }
+    let mut rig = Rig::new(&[]);
+    let data = metrics_data(&[gauge("org.queue", 1.5)]);
+    rig.telemetry.take(&push(5, 0, &data), &client(), 0).unwrap();
+    for (now_ms, is_exported) in [(899_999, true), (900_000, false)] {
+        rig.telemetry = rig.telemetry.with_clock(Arc::new(At(now_ms)));
+        assert_eq!(rig.text().contains("org.queue"), is_exported);
+    }
+}
+
+#[test]
 fn limits_series_per_client() {
     let rig = Rig::new(&[]);
     let metrics: Vec<_> = (0..MAX_SERIES_PER_CLIENT + 5)
