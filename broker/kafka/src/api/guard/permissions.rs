@@ -77,7 +77,7 @@ pub(super) const POLICIES: &[ApiPolicy] = &[
     api(Api::DeleteAcls, ALTER_CLUSTER).deny_with(denied::delete_acls).audited(audit_events::delete_acls),
     api(Api::DescribeConfigs, DESCRIBE_CONFIGS),
     api(Api::AlterConfigs, ALTER_CONFIGS).audited(audit_events::alter_configs),
-    api(Api::AlterReplicaLogDirs, ALTER_CLUSTER).deny_with(denied::alter_replica_log_dirs),
+    api(Api::AlterReplicaLogDirs, ALTER_CLUSTER).deny_with(denied::alter_replica_log_dirs).audited(audit_events::move_replicas),
     api(Api::DescribeLogDirs, DESCRIBE_CLUSTER).deny_with(denied::describe_log_dirs),
     api(Api::SaslAuthenticate, &[]),
     api(Api::CreatePartitions, &[(Alter, Topic)]).audited(audit_events::create_partitions),

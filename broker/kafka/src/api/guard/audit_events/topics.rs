@@ -150,3 +150,21 @@ pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<
         },
     ))
 }
+
+pub(in crate::api::guard) fn move_replicas(_: &Context, request: &Request) -> Option<AuditEvents> {
+    // The request has a path once, but the event of each topic copies it.
+    const MAX_PATH_BYTES: usize = 128;
+    let body: AlterReplicaLogDirsRequest = request.decode().ok()?;
+    let events = body.dirs.iter().flat_map(|dir| {
+        let path = &dir.path[..dir.path.floor_char_boundary(MAX_PATH_BYTES)];
+        let action = format!("to {path}: partitions");
+        let topics = dir.topics.iter();
+        topics.map(move |it| topic_event(&it.name, detail_list(&action, &it.partitions)))
+    });
+    Some(AuditEvents::new(events, |response: AlterReplicaLogDirsResponse| {
+        let topics = response.results.iter();
+        let each =
+            topics.flat_map(|topic| summarize(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code)));
+        each.collect()
+    }))
+}

@@ -208,3 +208,23 @@ async fn skips_empty_operations_and_deduplicates_repeated_ones() {
     let failed = lines(&node).into_iter().filter(|line| line.contains("| failed"));
     assert_eq!(failed.count(), 1);
 }
+
+#[tokio::test]
+async fn audits_moves_between_log_directories() {
+    let node = start(&[]).await;
+    lines(&node);
+    let topic = message!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
+        name: name("t"),
+        partitions: vec![0]
+    });
+    let dir = message!(alter_replica_log_dirs_request::AlterReplicaLogDir {
+        path: text("/missing"),
+        topics: vec![topic]
+    });
+    node.call(2, &message!(AlterReplicaLogDirsRequest { dirs: vec![dir] }))
+        .await;
+    assert_eq!(
+        lines(&node),
+        ["User:ANONYMOUS | AlterReplicaLogDirs | Topic:t | to /missing: partitions 0 | failed | LogDirNotFound"]
+    );
+}
