@@ -183,12 +183,20 @@ impl StreamsGroup {
         self.size() > 0 && self.topology().is_some_and(|it| it.reader_of(topic).is_some())
     }
 
-    /// After a rollback, keeps the transient state and the deadlines of the members that also exist in `previous`.
+    /// After a rollback, keeps the transient state, and the deadlines and reported task offsets of the members that
+    /// also exist in `previous`.
     pub(crate) fn carry_over_from(&mut self, previous: &mut Self) {
         if self.size() > 0 {
             self.data.transient = std::mem::take(&mut previous.data.transient);
         }
         self.carry_over_deadlines(previous);
+        for member in self.members_mut() {
+            if let Some(before) = previous.member_mut(&member.id) {
+                member.transient.task_offsets = std::mem::take(&mut before.transient.task_offsets);
+                member.transient.task_end_offsets = std::mem::take(&mut before.transient.task_end_offsets);
+                member.update_charge(&previous.id);
+            }
+        }
     }
 
     pub(super) fn topology(&self) -> Option<&Arc<Topology>> {

@@ -115,6 +115,24 @@ fn assigns_task_to_member_that_reports_local_state() {
 }
 
 #[test]
+fn rollback_keeps_reported_task_offsets() {
+    let mut rig = Rig::ready();
+    rig.send(&StreamsGroupHeartbeatRequest {
+        task_offsets: Some(vec![offset(0)]),
+        ..join_request("a", "one")
+    });
+    let Rig { harness, .. } = &mut rig;
+    harness.commits_appends = false;
+    let token = harness.token();
+    submit(&mut harness.shard, token, &join_request("b", "two"), harness.now);
+    harness.run();
+    harness.fail(ResponseError::NotEnoughReplicas);
+    let members = describe(&harness.shard).members;
+    assert_eq!(members.len(), 1);
+    assert_eq!(members[0].task_offsets, [offset(0)]);
+}
+
+#[test]
 fn reported_task_offsets_count_against_member_memory() {
     let mut rig = Rig::with(|config| config.member_memory = MemberMemory::new(10_000, 20_000));
     let reporting = |count| StreamsGroupHeartbeatRequest {
