@@ -4,7 +4,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::SyncGroupRequest;
 
 use super::harness::{GROUP, Harness, REBALANCE_MS, code, text};
-use super::*;
 
 /// Two members that have joined and not synced.
 fn joined_pair(harness: &mut Harness) -> (String, String, i32) {
@@ -197,12 +196,8 @@ fn unload_fails_pending_requests_with_not_coordinator() {
     );
     assert_eq!(harness.shard.next_deadline(), None);
     harness.commit();
-    assert_eq!(
-        harness.shard.metrics(),
-        GroupMetrics {
-            offsets: 0,
-            ..harness.shard.metrics()
-        }
-    );
+    let metrics = harness.shard.metrics();
+    assert_eq!((metrics.groups.all(), metrics.members), (0, 0));
+    assert_eq!((metrics.offsets, metrics.pending_appends), (0, 0));
     assert_eq!(harness.state(), "Dead");
 }
