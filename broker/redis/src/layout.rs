@@ -1,5 +1,5 @@
 //! The layout of record keys in a `kv.value=bytes` table. This is a persistent format: see "In the topic" in
-//! `docs/tables/redis.md`.
+//! `docs/internals/redis.md`.
 
 use std::borrow::Cow;
 
