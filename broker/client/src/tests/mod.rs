@@ -297,6 +297,7 @@ async fn unknown_broker_id_fails_without_retries() {
 async fn cancelling_a_partly_sent_request_closes_the_connection() {
     let broker = FakeBroker::start(TOPIC, 1, |request| panic!("{request:?}")).await;
     let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
+    cluster.topics().await.unwrap();
     let connection = cluster.broker(1).await.unwrap();
     // Larger than the socket buffers. The broker runs on this thread, so it cannot read during the single poll.
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&"t".repeat(32_000))));
